@@ -57,6 +57,7 @@ pub use allocations::readiness;
 pub use allocations::stop_reason;
 pub use allocations::task_event;
 pub use backups::policy as backup_policy;
+pub use backups::retention as backup_retention;
 pub use backups::status as volume_backup;
 pub use backups::worker as backup_worker;
 pub use config_value::ConfigValue;

@@ -31,6 +31,7 @@ pub mod percent;
 pub mod progress;
 pub mod query_string;
 pub mod random;
+pub mod retention;
 pub mod rocksdb_error;
 pub mod settings;
 pub mod shell;

@@ -14,6 +14,8 @@ pub enum ChangeBackups {
         subject: BackupSubject,
         verify: bool,
         force: bool,
+        /// Puts a lower retention of the volume's block into effect.
+        confirms_retention: bool,
     },
     Restore(RestoreVolume),
     /// Ends the backup or restore of a volume.
@@ -22,6 +24,8 @@ pub enum ChangeBackups {
     ScheduleCluster {
         policy: Arc<BackupPolicy>,
         secrets: BackupSecrets,
+        /// Allows a lower retention.
+        confirms_retention: bool,
     },
 }
 

@@ -18,10 +18,17 @@ impl Client {
         self.fetch(ApiRequest::get(if volume.is_empty() { CLUSTER } else { &of_volume })).await
     }
 
-    pub async fn start_backup(&self, volume: &str, verify: bool, force: bool) -> Result<BackupStarted, ClientError> {
+    pub async fn start_backup(
+        &self,
+        volume: &str,
+        verify: bool,
+        force: bool,
+        confirms_retention: bool,
+    ) -> Result<BackupStarted, ClientError> {
         let of_volume = ["volume", "host", volume, "backup"];
         let path: &[&str] = if volume.is_empty() { &["operator", "backup", "run"] } else { &of_volume };
-        self.fetch(ApiRequest::new(Method::PUT, path).flag("verify", verify).flag("force", force)).await
+        let request = ApiRequest::new(Method::PUT, path).flag("verify", verify).flag("force", force);
+        self.fetch(request.flag("confirm_retention", confirms_retention)).await
     }
 
     pub async fn cancel_backup(&self, volume: &str) -> Result<(), ClientError> {
@@ -32,8 +39,8 @@ impl Client {
         self.put(ApiRequest::new(Method::PUT, &["volumes", "restore"]), request).await
     }
 
-    pub async fn schedule_cluster_backups(&self, request: &ClusterBackupRequest) -> Result<(), ClientError> {
-        self.submit(ApiRequest::new(Method::PUT, CLUSTER), request).await
+    pub async fn schedule_cluster_backups(&self, request: &ClusterBackupRequest, confirms_retention: bool) -> Result<(), ClientError> {
+        self.submit(ApiRequest::new(Method::PUT, CLUSTER).flag("confirm_retention", confirms_retention), request).await
     }
 
     pub async fn disable_cluster_backups(&self) -> Result<(), ClientError> {

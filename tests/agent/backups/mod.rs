@@ -3,6 +3,7 @@
 mod damage;
 mod faults;
 mod recovery;
+mod retention;
 
 use std::fs;
 use std::path::{Path, PathBuf};

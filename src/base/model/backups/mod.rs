@@ -1,5 +1,6 @@
 //! Backups of volumes and of the cluster's state.
 
 pub mod policy;
+pub mod retention;
 pub mod status;
 pub mod worker;

@@ -9,6 +9,7 @@ use crate::Text;
 use crate::variable::{Items, check_path};
 use pannier_util::clock::Timestamp;
 use pannier_util::cron::{self, Cron};
+pub use pannier_util::retention::Retention;
 
 /// The repository of the cluster's state, below a target.
 pub const CLUSTER_REPOSITORY: &str = "cluster";
@@ -44,17 +45,6 @@ pub enum BackupTarget {
     Directory(Text),
     /// A URL that names a bucket.
     S3(Text),
-}
-
-/// How many backups are kept, as restic's `--keep-*` counts them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retention {
-    pub last: u32,
-    pub hourly: u32,
-    pub daily: u32,
-    pub weekly: u32,
-    pub monthly: u32,
-    pub yearly: u32,
 }
 
 /// What happens to the tasks while the last changes are read.
@@ -102,8 +92,7 @@ impl BackupPolicy {
 
     /// Each invalid attribute with its problem.
     pub fn problems(&self) -> Vec<(&'static str, String)> {
-        let Retention { last, hourly, daily, weekly, monthly, yearly } = self.retention;
-        let keeps_nothing = [last, hourly, daily, weekly, monthly, yearly] == [0; 6];
+        let keeps_nothing = self.retention.counts() == [0; 6];
         let has_stray_region = !self.region.is_empty() && matches!(self.target, BackupTarget::Directory(_));
         let variable = check_path(&self.variable).and_then(|()| check_path(&self.generated_variable()));
         let found = [

@@ -16,7 +16,7 @@ const FIRST_RETRY: Duration = Duration::from_secs(60);
 const LONGEST_RETRY: Duration = Duration::from_secs(3600);
 
 /// The state lists only the newest backups of a repository.
-const MAX_LISTED: usize = 200;
+pub(super) const MAX_LISTED: usize = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BackupSubject {
@@ -29,6 +29,7 @@ pub enum BackupSubject {
 pub struct Backups {
     pub subject: BackupSubject,
     /// It stays when its block is removed, so that the backups can still be restored. `None`: the volume has only been restored.
+    /// Its retention can be higher than the block's; see [`Self::guarded_policy`].
     pub policy: Option<Arc<BackupPolicy>>,
     /// Whether a block asks for backups now.
     pub is_scheduled: bool,

@@ -2,6 +2,8 @@
 
 pub mod adoption;
 pub mod copies;
+pub mod retention;
+pub mod standby_copies;
 pub(crate) mod work;
 
 use std::sync::Arc;

@@ -36,6 +36,16 @@ pub(super) fn add_backups(found: &mut Conditions, state: &State) {
     }
 }
 
+pub(super) fn add_pending_retentions(found: &mut Conditions, state: &State, now: Timestamp) {
+    for volume in state.volumes() {
+        let Some(pending) = state.pending_retention(volume, None, now) else { continue };
+        let subject = Subject::Volume { namespace: volume.namespace.clone(), id: volume.id };
+        let title = format!("A lower retention of the backups of volume {} waits for a confirmation", volume.name);
+        let cause = format!("{}. To keep them, put the higher numbers in the `backup` block instead of confirming", pending.cut);
+        found.add(condition(ConditionKind::ApprovalNeeded, subject, &volume.name, &title, &cause, &[pending.command]));
+    }
+}
+
 fn backup_problem(row: &Backups) -> Option<String> {
     if let Some(last) = row.last_run.as_ref().filter(|_| row.awaits_restore && row.run.is_none()) {
         return Some(format!("it has no data: the restore has failed: {}", last.error.as_deref().unwrap_or_default()));

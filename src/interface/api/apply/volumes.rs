@@ -34,6 +34,7 @@ impl Trial<'_> {
         }
         self.check_right(origin.capability(), Resource::Namespace(&given.namespace), step)?;
         step.warnings.extend(specification::warnings(&wanted));
+        step.warnings.extend(crate::backups::volume_warning(&self.state, &wanted));
         if old.is_none() {
             // The request that creates it waits for the node, so the jobs find it ready.
             wanted.status = VolumeStatus::Ready { path: "/".into(), size: wanted.capacity_min };

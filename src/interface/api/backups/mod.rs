@@ -2,6 +2,7 @@
 
 pub(crate) mod routes;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::ApiError;
@@ -12,15 +13,16 @@ use pannier_jobspec::json::types::ApiBackup;
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, volume_repository};
 use pannier_model::volume::check_name;
 use pannier_model::volume_backup::{BackupSubject, Backups};
-use pannier_model::{Text, Volume, VolumeId};
+use pannier_model::{Job, Text, Volume, VolumeId};
 use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
 use pannier_state::objects::Write;
+use pannier_state::volume_retention::PendingRetention;
 use pannier_state::{State, Table};
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
 use pannier_wire::types::backup::{BackupStarted, BackupStatus, ClusterBackupRequest, RestoreRequest};
 
-const TABLES: &[Table] = &[Table::Backups, Table::Volumes];
+const TABLES: &[Table] = &[Table::Backups, Table::Volumes, Table::Jobs];
 
 const NO_CLUSTER_BACKUPS: &str = "the cluster's state has no backups: see `pannier operator backup enable`";
 
@@ -48,7 +50,8 @@ pub async fn read(call: Call) -> HandlerResult {
 
 pub async fn start(call: Call) -> HandlerResult {
     let volume = find(&call, &call.api.server.store().load(), Capability::HostVolumeWrite)?;
-    submit(&call, save_request(&call, BackupSubject::Volume(volume.id))?).await
+    let confirms_retention = call.query.flag("confirm_retention", false)?;
+    submit(&call, save_request(&call, BackupSubject::Volume(volume.id), confirms_retention)?).await
 }
 
 pub async fn cancel(call: Call) -> HandlerResult {
@@ -73,12 +76,13 @@ pub async fn schedule_cluster(call: Call) -> HandlerResult {
         return Err(ApiError::bad_request("Variable, Consistency, Action and MaxPause are only for the backups of volumes"));
     }
     let secrets = BackupSecrets { password, access_key_id, secret_access_key, session_token };
-    call.api.server.submit(ChangeBackups::ScheduleCluster { policy: valid_policy(policy)?, secrets }).await?;
+    let confirms_retention = call.query.flag("confirm_retention", false)?;
+    call.api.server.submit(ChangeBackups::ScheduleCluster { policy: valid_policy(policy)?, secrets, confirms_retention }).await?;
     Ok(done())
 }
 
 pub async fn start_cluster(call: Call) -> HandlerResult {
-    submit(&call, save_request(&call, BackupSubject::Cluster)?).await
+    submit(&call, save_request(&call, BackupSubject::Cluster, false)?).await
 }
 
 /// The backups at the target stay.
@@ -90,8 +94,13 @@ pub async fn disable_cluster(call: Call) -> HandlerResult {
     Ok(done())
 }
 
-fn save_request(call: &Call, subject: BackupSubject) -> Result<ChangeBackups, ApiError> {
-    Ok(ChangeBackups::Save { subject, verify: call.query.flag("verify", false)?, force: call.query.flag("force", false)? })
+fn save_request(call: &Call, subject: BackupSubject, confirms_retention: bool) -> Result<ChangeBackups, ApiError> {
+    Ok(ChangeBackups::Save {
+        subject,
+        verify: call.query.flag("verify", false)?,
+        force: call.query.flag("force", false)?,
+        confirms_retention,
+    })
 }
 
 async fn submit(call: &Call, request: ChangeBackups) -> HandlerResult {
@@ -112,6 +121,18 @@ pub(crate) fn permitted_policy(call: &Call, namespace: &str, api: ApiBackup) -> 
     let policy = valid_policy(api)?;
     call.require(Capability::VariablesReadByJob, Resource::Variable { namespace, path: &policy.variable })?;
     Ok(policy)
+}
+
+/// Says what a lower retention in a volume's specification would delete.
+pub(crate) fn volume_warning(state: &State, volume: &Volume) -> Option<String> {
+    state.pending_retention(volume, None, Timestamp::now()).map(PendingRetention::warning)
+}
+
+/// Says what lower retentions in a job would delete.
+pub(crate) fn job_warnings(state: &State, job: &Job) -> BTreeSet<String> {
+    let requests = job.groups.iter().flat_map(|group| group.volumes.values());
+    let volumes = requests.flat_map(|request| state.volumes_for(&job.key.namespace, request));
+    volumes.filter_map(|volume| state.pending_retention(volume, Some(job), Timestamp::now())).map(PendingRetention::warning).collect()
 }
 
 fn restore_request(call: &Call, state: &State) -> Result<RestoreVolume, ApiError> {

@@ -65,6 +65,9 @@ pub async fn revert(call: Call) -> HandlerResult {
         repeats_steps: request.rerun,
     };
     let registered = call.api.server.submit(revert).await?;
+    if let Some(job) = versions.first() {
+        call.warnings.add(crate::backups::job_warnings(&call.api.server.store().load(), job));
+    }
     call.written(registered.index, &JobRegisterResponse::from(&registered))
 }
 

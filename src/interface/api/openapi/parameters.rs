@@ -41,6 +41,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "cas" integer "Only if the object was last changed at this index";
     "choose" string "`N|key`: N of the instances, for the same key the same ones as long as they are there";
     "command" string "The program and its arguments as a list in JSON";
+    "confirm_retention" boolean "Put a lower retention into effect, although it deletes existing backups";
     "consistent" boolean "Have the leader confirm with a quorum that it still leads before it answers";
     "context" integer "Also this many lines before and after each match";
     "deleted" boolean "The deleted ones instead of the others";

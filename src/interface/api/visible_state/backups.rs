@@ -7,7 +7,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::VolumeId;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_util::clock::Timestamp;
-use pannier_wire::types::backup::{Backup, BackupResult, BackupRun, BackupStatus, LeftCopy};
+use pannier_wire::types::backup::{Backup, BackupResult, BackupRun, BackupStatus, LeftCopy, PendingRetention};
 
 /// How long lists name the copy that a restore has left on another node.
 const LEFT_COPY_LISTED: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -24,6 +24,16 @@ impl VisibleState {
         self.describe_backups(self.state.object::<Backups>(&volume.map_or(BackupSubject::Cluster, BackupSubject::Volume))?, usize::MAX)
     }
 
+    fn describe_pending_retention(&self, subject: BackupSubject) -> Option<PendingRetention> {
+        let BackupSubject::Volume(id) = subject else { return None };
+        let pending = self.state.pending_retention(self.state.volume(id)?, None, Timestamp::now())?;
+        Some(PendingRetention {
+            deleted: pending.cut.deleted as u64,
+            shortened: pending.cut.shortened as u64,
+            message: pending.to_string(),
+        })
+    }
+
     fn describe_backups(&self, row: &Backups, listed: usize) -> Option<BackupStatus> {
         let (volume_id, namespace, name) = match row.subject {
             BackupSubject::Cluster => self.allows(Capability::OperatorRead, Resource::Cluster).then(Default::default)?,
@@ -37,6 +47,7 @@ impl VisibleState {
         let generated = policy.filter(|_| row.has_generated_password).map(|policy| policy.generated_variable().to_string());
         let left = row.left_copy.as_ref().filter(|left| listed > 1 || Timestamp::now().since(left.left_at) < LEFT_COPY_LISTED);
         Some(BackupStatus {
+            pending_retention: self.describe_pending_retention(row.subject),
             left_copy: left.and_then(|left| {
                 let node_name = self.state.node(left.node)?.name.to_string();
                 Some(LeftCopy { node_name, path: left.path.to_string(), restore_time: left.left_at.0 })

@@ -13,7 +13,7 @@ use pannier_util::go_duration;
 pub(crate) fn job_warnings(state: &State, job: &Job) -> BTreeSet<String> {
     let namespace = &job.key.namespace;
     let exists = |request: &VolumeRequest| state.volumes_for(namespace, request).next().is_some();
-    let mut warnings = BTreeSet::new();
+    let mut warnings = crate::backups::job_warnings(state, job);
     for group in &job.groups {
         let current = state.job(&job.key).and_then(|current| current.groups.iter().find(|other| other.name == group.name));
         for (label, request) in &group.volumes {

@@ -36,6 +36,7 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
     let server = &call.api.server;
     let volume = wanted(&call, &server.store().load(), &given, origin)?;
     call.warnings.add(specification::warnings(&volume));
+    call.warnings.add(crate::backups::volume_warning(&server.store().load(), &volume));
     let (id, modify_index) = (volume.id, volume.modify_index);
     let index = server.submit(Command::from(Write::put(volume).if_index(Some(modify_index)))).await?;
     // A request that was repeated for a new leader may have been written before, with another id.

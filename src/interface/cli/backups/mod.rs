@@ -63,6 +63,9 @@ pub fn summary(all: &[BackupStatus], reminder: Reminder, style: Style) -> String
         table.row([name.into(), age(status).into(), time::at(status.next_time).into(), condition(status)]);
         notes.extend(status.problem().map(|problem| printable(&format!("{name}: {problem}"))));
         notes.extend(status.left_copy_note().map(|note| printable(&format!("{name}: {note}"))));
+        if status.pending_retention.is_some() {
+            notes.push(printable(&format!("{name}: a lower retention is not confirmed: see `pannier volume backups VOLUME`")));
+        }
         notes.extend(status.password_reminder().filter(|text| reminder == Reminder::Shown && !notes.contains(text)));
     }
     section(style, "Backups", &std::iter::once(table.render(style)).chain(notes).collect::<Vec<_>>().join("\n"))
@@ -86,6 +89,9 @@ pub fn details(status: &BackupStatus, verbose: bool, style: Style) -> String {
     facts.add("Status", condition(status));
     facts.add_some("Problem", &status.problem().unwrap_or_default());
     facts.add_some("Note", &status.left_copy_note().unwrap_or_default());
+    if let Some(pending) = &status.pending_retention {
+        facts.add_some("Retention", &pending.message);
+    }
     let listed = section(style, "Backups", &table(&status.backups, verbose, style));
     format!("{}\n{listed}", facts.render(style))
 }

@@ -47,8 +47,9 @@ pub struct BackupFlags {
 
 impl BackupFlags {
     /// `volume`: empty for the cluster's state.
-    pub async fn back_up(&self, client: &Client, volume: &str) -> Outcome {
-        let exit = self.waiting.follow(client, &client.start_backup(volume, self.verify, self.force).await?, None).await?;
+    pub async fn back_up(&self, client: &Client, volume: &str, confirms_retention: bool) -> Outcome {
+        let started = client.start_backup(volume, self.verify, self.force, confirms_retention).await?;
+        let exit = self.waiting.follow(client, &started, None).await?;
         if self.verify && !self.waiting.detach && client.backups(volume).await?.damaged {
             bail!("the verification has found damaged files");
         }

@@ -62,6 +62,9 @@ impl RevertArgs {
         }
         let request = JobRevertRequest { job_id: id.clone(), job_version: version, enforce_prior_version, rerun: self.rerun };
         let response = client.revert_job(&request).await?;
+        if !response.warnings.is_empty() {
+            note(&format!("Warnings:\n{}", response.warnings.trim_end()));
+        }
         if !nomad::is_active() {
             note(&format!("Going back to version {version}. Data, and values that an operator has set, stay as they are."));
             // The revert has succeeded even if this token may not read the versions.

@@ -43,7 +43,7 @@ impl BackupCommand {
                 args.connection.open()?.client.disable_cluster_backups().await?;
                 print("The cluster's state is no longer saved. The backups at the target stay.")?;
             }
-            Self::Run(args) => return args.flags.back_up(&args.connection.open()?.client, "").await,
+            Self::Run(args) => return args.flags.back_up(&args.connection.open()?.client, "", false).await,
             Self::Status(args) => {
                 let session = args.connection.open()?;
                 let status = session.client.backups("").await?;
@@ -95,6 +95,9 @@ pub struct EnableArgs {
     /// The same for years
     #[arg(long, value_name = "COUNT")]
     keep_yearly: Option<i64>,
+    /// Accept lower -keep numbers than before, although they delete existing backups
+    #[arg(long)]
+    confirm_retention: bool,
     #[command(flatten)]
     secrets: GivenSecrets,
     #[command(flatten)]
@@ -117,9 +120,8 @@ impl EnableArgs {
         let retention = ApiBackup { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, ..ApiBackup::default() };
         let policy = ApiBackup { target: Some(target), region: bucket_region, cron, time_zone, ..retention };
         let password = generated.clone().unwrap_or(password);
-        client
-            .schedule_cluster_backups(&ClusterBackupRequest { policy, password, access_key_id, secret_access_key, session_token })
-            .await?;
+        let request = ClusterBackupRequest { policy, password, access_key_id, secret_access_key, session_token };
+        client.schedule_cluster_backups(&request, self.confirm_retention).await?;
         if let Some(password) = generated {
             print(&format!(
                 "Password: {password}\nKeep it outside of the cluster now. It is not shown again, and nothing can be recovered without it."

@@ -24,6 +24,9 @@ pub struct BackupArgs {
     /// End the backup or restore that is in progress
     #[arg(long, conflicts_with_all = ["verify", "force", "detach", "json"])]
     cancel: bool,
+    /// Put the lower keep_ numbers of the backup block into effect, and delete the backups that they do not keep
+    #[arg(long, conflicts_with = "cancel")]
+    confirm_retention: bool,
     #[command(flatten)]
     flags: BackupFlags,
     #[command(flatten)]
@@ -38,7 +41,7 @@ impl BackupArgs {
             print("Cancelled")?;
             return Ok(Exit::Ok);
         }
-        let exit = self.flags.back_up(&client, &volume.id).await?;
+        let exit = self.flags.back_up(&client, &volume.id, self.confirm_retention).await?;
         remind_of_password(&client, &volume.id).await;
         Ok(exit)
     }

@@ -38,6 +38,7 @@ pub fn section(status: Option<&BackupStatus>, arguments: &str) -> Markup {
         ("In progress", html! { @if let Some(run) = &status.run { @if run.restore { "a restore: " } @else { "a backup: " } (run.step) } }),
         ("Next backup", time(status.next_time, components::future_time)),
         ("Verified", time(status.verify_time, components::time)),
+        ("Retention", html! { @if let Some(pending) = &status.pending_retention { (pending.message) } }),
         ("Old data", html! { @if let Some(note) = status.left_copy_note() { (note) } }),
         ("Repository", html! { code { (status.repository) } }),
         ("Password", html! { @if let Some(reminder) = status.password_reminder() { @for line in reminder.lines() { p { (line) } } } }),

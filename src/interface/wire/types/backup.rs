@@ -15,6 +15,7 @@ pub struct BackupStatus {
     pub volume_id: String,
     pub namespace: String,
     pub name: String,
+    /// With the retention that is in effect.
     pub policy: Option<ApiBackup>,
     /// As `restic -r` takes it.
     pub repository: String,
@@ -37,6 +38,19 @@ pub struct BackupStatus {
     pub last_run: Option<BackupResult>,
     /// Lists of several volumes have it for a week.
     pub left_copy: Option<LeftCopy>,
+    pub pending_retention: Option<PendingRetention>,
+}
+
+/// A lower retention in the volume's block. It takes effect with a backup that has `confirm_retention`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PendingRetention {
+    /// How many of the listed backups it would delete now.
+    pub deleted: u64,
+    /// How many others can expire earlier.
+    pub shortened: u64,
+    pub message: String,
 }
 
 /// The data that stayed on a node when the volume was restored on another one.

@@ -18,10 +18,10 @@ use crate::lock::Access;
 use crate::progress::Progress;
 use crate::reader::{Reader, UsedBlobs};
 use crate::repository::{PACK_BYTES, Repository};
-use crate::retention::Retention;
 use crate::snapshot::{Missing, Snapshot};
 use crate::store::Kind;
 use pannier_util::atomic_file;
+use pannier_util::retention::Retention;
 
 /// A pack is rewritten if less than this is still needed.
 const MIN_USED_PERCENT: u64 = 75;

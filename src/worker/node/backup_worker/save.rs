@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::Link;
 use super::repository::{WorkError, note_damage, saved};
-use pannier_backup::{BackupError, BackupOptions, Repository, Retention, Share};
-use pannier_model::backup_policy;
+use pannier_backup::{BackupError, BackupOptions, Repository, Share};
 use pannier_model::backup_worker::{Expectation, SaveTask, WorkerEvent};
 use pannier_model::volume_backup::{BackupOutcome, BackupStep, Verification};
 use pannier_util::clock::Timestamp;
@@ -109,8 +108,7 @@ impl Save<'_> {
 
     fn prune(&mut self) -> Result<(), BackupError> {
         self.link.step(BackupStep::Pruning);
-        let backup_policy::Retention { last, hourly, daily, weekly, monthly, yearly } = self.task.retention;
-        match self.repository.prune(&self.task.tag, &Retention { last, hourly, daily, weekly, monthly, yearly }, &self.link.progress) {
+        match self.repository.prune(&self.task.tag, &self.task.retention, &self.link.progress) {
             // Somebody reads the repository, or has died while doing so. The next backup prunes.
             Err(BackupError::Locked { .. }) if !self.is_repaired => {}
             pruned => self.outcome.snapshots = Some(pruned?.kept.iter().map(saved).collect()),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pannier_model::backup_policy::{BackupPolicy, volume_repository};
+use pannier_model::backup_policy::volume_repository;
 use pannier_model::backup_worker::Expectation;
 use pannier_model::volume::{VolumeOperation, VolumeStatus};
 use pannier_model::volume_backup::{BackupProgress, BackupRun, BackupStep, BackupSubject, BackupTask, Backups, LeftCopy};
@@ -52,7 +52,7 @@ impl Decision {
         if let Some(run) = &row.run {
             return self.of_run(state, row, run, volume);
         }
-        match policy_of(state, volume) {
+        match state.backup_block(volume, None).map(|block| row.guarded_policy(block, volume.create_time)) {
             Some(policy) if !row.is_scheduled || row.policy.as_ref() != Some(&policy) => {
                 let mut row = row.clone();
                 row.schedule(policy, now);
@@ -108,23 +108,10 @@ pub(super) fn current_row(state: &State, subject: BackupSubject, now: Timestamp)
     let stored = state.object::<Backups>(&subject).map(|row| Backups::clone(row));
     let BackupSubject::Volume(id) = subject else { return stored };
     let volume = state.volume(id)?;
-    let Some(policy) = policy_of(state, volume) else { return stored };
+    let Some(block) = state.backup_block(volume, None) else { return stored };
     let mut row = stored.unwrap_or_else(|| new_row(state, volume, now));
-    row.schedule(policy, now);
+    row.schedule(row.guarded_policy(block, volume.create_time), now);
     Some(row)
-}
-
-/// The block of the volume's specification, or else that of a job. The job that has made the volume goes first.
-fn policy_of(state: &State, volume: &Volume) -> Option<Arc<BackupPolicy>> {
-    if volume.is_deleted() {
-        return None;
-    }
-    volume.backup.clone().or_else(|| {
-        let mut jobs = state.jobs_of_volume(volume);
-        jobs.sort_by_key(|job| (volume.creator.as_ref().is_none_or(|creator| creator.job != job.key.id), job.parent_id.is_some()));
-        let requests = jobs.iter().flat_map(|job| &job.groups).flat_map(|group| group.volumes.values());
-        requests.filter(|request| request.names(&volume.name)).find_map(|request| request.backup.clone())
-    })
 }
 
 /// Volumes of one name on several nodes must not share a repository, so all but the oldest have their id in its name.

@@ -17,13 +17,41 @@ use pannier_state::{Command, State};
 
 /// For a snapshot of this cluster: `saved` gets what `current` knows about each repository. Returns whether that has changed it.
 pub(crate) fn keep_backup_lists(saved: &mut State, current: &State) -> bool {
-    let updated = |row: &Arc<Backups>| {
-        let now = current.object::<Backups>(&row.subject).filter(|now| has_same_repository(now, row))?;
-        let kept = Backups { snapshots: now.snapshots.clone(), verification: now.verification.clone(), ..Backups::clone(row) };
-        (kept != **row).then(|| Write::put(kept).into())
+    let updated = |known: &Arc<Backups>| {
+        let kept = kept_row(saved, known)?;
+        let is_changed = saved.object::<Backups>(&known.subject).is_none_or(|row| **row != kept);
+        is_changed.then(|| Write::put(kept).into())
     };
-    let writes: Vec<AnyWrite> = saved.objects::<Backups>().filter_map(updated).collect();
+    let writes: Vec<AnyWrite> = current.objects::<Backups>().filter_map(updated).collect();
     !writes.is_empty() && saved.apply(saved.index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
+}
+
+/// The row for `saved`, with the list of `known` and at least its retention: an earlier, lower one would delete backups.
+fn kept_row(saved: &State, known: &Backups) -> Option<Backups> {
+    let volume = volume_of(saved, known);
+    let mut row = match saved.object::<Backups>(&known.subject) {
+        Some(row) => Backups::clone(row),
+        None if volume.is_some() => Backups::new(known.subject, known.repository.clone(), known.tag.clone(), known.settled_at),
+        None => return None,
+    };
+    let created = volume.map(|volume| volume.create_time).unwrap_or_default();
+    row.policy = match row.policy.take() {
+        Some(policy) => Some(known.guarded_policy(policy, created)),
+        None => known.policy.clone(),
+    };
+    // The node repeats a backup that was in progress, and prunes by the policy of that run.
+    if let Some(run) = &mut row.run {
+        run.policy = known.guarded_policy(Arc::clone(&run.policy), created);
+    }
+    // A row that has never run would accept any retention.
+    if row.last_run.is_none() {
+        row.last_run.clone_from(&known.last_run);
+    }
+    if has_same_repository(known, &row) {
+        row.snapshots.clone_from(&known.snapshots);
+        row.verification.clone_from(&known.verification);
+    }
+    Some(row)
 }
 
 fn has_same_repository(a: &Backups, b: &Backups) -> bool {

@@ -8,7 +8,7 @@ use crate::{Server, ServerError, request_id};
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, CLUSTER_REPOSITORY};
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups};
-use pannier_model::{NodeId, Volume, VolumeId};
+use pannier_model::{NodeId, NodeStatus, Volume, VolumeId};
 use pannier_state::backup_requests::{BackupsChanged, ChangeBackups, RestoreVolume};
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
@@ -21,8 +21,7 @@ impl Server {
     pub(crate) async fn change_backups(&self, request: ChangeBackups) -> Result<BackupsChanged, ServerError> {
         let mut attempt = 1;
         loop {
-            // The response depends on the time, so the writes of a repeated request cannot be taken for those of the first.
-            match request_id::scope(random_u128(), Box::pin(change(self, request.clone()))).await {
+            match Box::pin(change(self, request.clone())).await {
                 Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) if attempt < ATTEMPTS => attempt += 1,
                 result => return result,
             }
@@ -34,15 +33,23 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
     server.raft().read_barrier(pannier_raft::Consistency::Lease).await?;
     let (state, at) = (server.store().load(), Timestamp::now());
     let row_of = |subject| state.object::<Backups>(&subject).map(|row| Backups::clone(row));
+    if server.written_before().is_some() {
+        return Ok(changed_before(&state, &request, at));
+    }
     let subject = match request {
-        ChangeBackups::Save { subject, verify, force } => {
-            let row = decision::current_row(&state, subject, at).filter(|row| row.policy.is_some()).ok_or_else(|| no_policy(subject))?;
+        ChangeBackups::Save { subject, verify, force, confirms_retention } => {
+            let mut row =
+                decision::current_row(&state, subject, at).filter(|row| row.policy.is_some()).ok_or_else(|| no_policy(subject))?;
             check_idle(&row, decision::volume_of(&state, &row).map(|volume| &**volume))?;
             if row.awaits_restore {
                 return Err(invalid("the volume has no data yet: repeat `pannier volume restore`"));
             }
             if decision::volume_of(&state, &row).is_some_and(|volume| volume.path().is_none()) {
                 return Err(invalid("the volume's node has not made it yet"));
+            }
+            if confirms_retention && let Some(block) = decision::volume_of(&state, &row).and_then(|volume| state.backup_block(volume, None))
+            {
+                row.schedule(block, at);
             }
             controller::begin(server, &state, row, verify, force, at).await?;
             subject
@@ -62,12 +69,42 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
             end(server, &state, row, BackupOutcome::failed("it was cancelled")).await?;
             subject
         }
-        ChangeBackups::ScheduleCluster { policy, secrets } => {
+        ChangeBackups::ScheduleCluster { policy, secrets, confirms_retention } => {
+            if !confirms_retention {
+                check_cluster_retention(&state, &policy, at)?;
+            }
             write(server, &state, schedule_cluster(server, row_of(BackupSubject::Cluster), policy, secrets, at)?).await?;
             BackupSubject::Cluster
         }
     };
     Ok(BackupsChanged { subject, at })
+}
+
+/// Refuses a lower retention. The cluster's state has no block in which it could wait for its confirmation.
+fn check_cluster_retention(state: &State, policy: &BackupPolicy, now: Timestamp) -> Result<(), ServerError> {
+    let row = state.object::<Backups>(&BackupSubject::Cluster);
+    let Some(cut) = row.and_then(|row| row.retention_cut(policy.retention, Timestamp::default(), now)) else { return Ok(()) };
+    Err(invalid(format!(
+        "{cut}. Nothing was changed: set the higher numbers with the -keep flags, or give them up with -confirm-retention"
+    )))
+}
+
+/// The response to a request that an earlier attempt has applied.
+fn changed_before(state: &State, request: &ChangeBackups, now: Timestamp) -> BackupsChanged {
+    let subject = match request {
+        ChangeBackups::Save { subject, .. } => *subject,
+        ChangeBackups::Restore(restore) => BackupSubject::Volume(restore.replaced.unwrap_or_else(new_volume_id)),
+        ChangeBackups::Cancel(volume) => BackupSubject::Volume(*volume),
+        ChangeBackups::ScheduleCluster { .. } => BackupSubject::Cluster,
+    };
+    let row = state.object::<Backups>(&subject);
+    let running = row.and_then(|row| row.run.as_ref()).map(|run| run.started_at);
+    let ended = row.and_then(|row| row.last_run.as_ref()).map(|run| run.started_at);
+    BackupsChanged { subject, at: running.or(ended).unwrap_or(now) }
+}
+
+fn new_volume_id() -> VolumeId {
+    VolumeId::derive(request_id::new_object(), 0)
 }
 
 /// The secrets that the request leaves out stay as they are.
@@ -106,11 +143,12 @@ fn restore(server: &Server, state: &State, request: RestoreVolume, now: Timestam
     let mut volume = match replaced {
         Some(id) => Volume::clone(state.volume(id).ok_or(ServerError::NotFound("volume not found".into()))?),
         None if state.volume_named(&namespace, &name).is_some() => return Err(invalid(format!("the volume {name:?} exists already"))),
-        None => Volume { capacity_min: capacity, ..Volume::new(VolumeId::random(), namespace, name, NodeId(0), now) },
+        None => Volume { capacity_min: capacity, ..Volume::new(new_volume_id(), namespace, name, NodeId(0), now) },
     };
     if *volume.plugin != *MKDIR_PLUGIN {
         return Err(invalid("only a volume of the plugin mkdir can be replaced: restore into a new volume with -into"));
     }
+    check_standby_keeps_copy(state, &volume)?;
     let node = node_for_copy(state, &volume, node, &|node| server.is_orphan(node), now).map_err(invalid)?;
     let stored = state.object::<Backups>(&BackupSubject::Volume(volume.id));
     let mut row = stored.map_or_else(|| decision::new_row(state, &volume, now), |row| Backups::clone(row));
@@ -122,6 +160,22 @@ fn restore(server: &Server, state: &State, request: RestoreVolume, now: Timestam
     let task = BackupTask::Restore { snapshot, copy };
     row.run = Some(BackupRun { started_at: now, node: Some(node), policy, repository, task, progress: BackupProgress::default() });
     Ok((row, volume))
+}
+
+/// Refuses a restore that would destroy the newest data. A standby of an older release overwrites its copy, and writes no record.
+fn check_standby_keeps_copy(state: &State, volume: &Volume) -> Result<(), ServerError> {
+    let is_reachable = state.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready && !node.is_suspect);
+    if is_reachable && volume.status.problem().is_none() {
+        return Ok(());
+    }
+    match state.fallback(volume) {
+        Some(fallback) if fallback.command.is_some() && fallback.listed.copy.record.is_none() => Err(invalid(format!(
+            "the standby {} runs an older release, and would lose its copy. Upgrade it first, restore with -into, or {}",
+            fallback.listed.list.node_name,
+            fallback.advice()
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn check_idle(row: &Backups, volume: Option<&Volume>) -> Result<(), ServerError> {

@@ -92,6 +92,43 @@ fn missed_times_give_one_backup_and_failures_are_repeated_with_growing_pauses() 
 }
 
 #[test]
+fn a_scheduled_backup_keeps_the_higher_retention_after_its_block_was_removed_and_lowered() {
+    let mut state = scheduled();
+    assert!(round(&mut state, minute(DAY)));
+    end(&mut state, saved(), minute(DAY));
+    let earlier = row(&state).policy.unwrap();
+    let mut lower = BackupPolicy::clone(&earlier);
+    lower.retention.monthly = 0;
+    for backup in [None, Some(Arc::new(lower))] {
+        state.must(Write::put(Volume { backup, ..Volume::clone(state.volume(ID).unwrap()) }).into());
+        assert!(!round(&mut state, minute(DAY + 1)));
+    }
+    assert!(round(&mut state, minute(2 * DAY)));
+    assert_eq!(row(&state).run.unwrap().policy.retention, earlier.retention);
+}
+
+#[test]
+fn a_restored_state_and_its_running_backup_get_the_higher_retention() {
+    let mut current = scheduled();
+    round(&mut current, minute(DAY));
+    let mut running = current.clone();
+    end(&mut current, saved(), minute(DAY));
+    let mut higher = BackupPolicy::clone(&row(&current).policy.unwrap());
+    higher.retention.yearly = 5;
+    let raised = Backups { policy: Some(Arc::new(higher)), ..row(&current) };
+    write(&mut current, raised, None);
+
+    assert!(super::keep_backup_lists(&mut running, &current));
+    assert_eq!(row(&running).run.unwrap().policy.retention.yearly, 5);
+
+    let mut without_row = State::default();
+    add_volume(&mut without_row, ID, 1);
+    assert!(super::keep_backup_lists(&mut without_row, &current));
+    round(&mut without_row, minute(DAY + 1));
+    assert_eq!(row(&without_row).policy.unwrap().retention.yearly, 5);
+}
+
+#[test]
 fn a_backup_waits_for_a_move() {
     let mut state = scheduled();
     for (operation, begins) in [(Some(VolumeOperation::Move), false), (None, true)] {

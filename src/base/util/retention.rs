@@ -19,11 +19,33 @@ pub struct Retention {
 }
 
 impl Retention {
+    /// The names of the rules, in the order of [`Self::counts`].
+    pub const NAMES: [&str; 6] = ["keep_last", "keep_hourly", "keep_daily", "keep_weekly", "keep_monthly", "keep_yearly"];
+
+    pub fn counts(self) -> [u32; 6] {
+        [self.last, self.hourly, self.daily, self.weekly, self.monthly, self.yearly]
+    }
+
+    /// The higher number of each rule. Rules count independently, so it keeps what the rules of either retention keep.
+    pub fn union(self, other: Self) -> Self {
+        self.combine(other, u32::max)
+    }
+
+    /// Only the rules whose number is higher than in `other`.
+    pub fn above(self, other: Self) -> Self {
+        self.combine(other, |own, other| if own > other { own } else { 0 })
+    }
+
+    fn combine(self, other: Self, choose: fn(u32, u32) -> u32) -> Self {
+        let [last, hourly, daily, weekly, monthly, yearly] = std::array::from_fn(|rule| choose(self.counts()[rule], other.counts()[rule]));
+        Self { last, hourly, daily, weekly, monthly, yearly }
+    }
+
     /// Whether each backup stays. `times` is in the order of the backups. Every rule keeps the newest backup.
     ///
     /// Backups from the future stay and do not count: after an error of the clock, they would displace all new ones.
-    pub(crate) fn keeps(&self, times: &[Timestamp], now: Timestamp) -> Vec<bool> {
-        let mut remaining = [self.last, self.hourly, self.daily, self.weekly, self.monthly, self.yearly];
+    pub fn keeps(&self, times: &[Timestamp], now: Timestamp) -> Vec<bool> {
+        let mut remaining = self.counts();
         let mut counted = HashSet::new();
         let mut keeps: Vec<bool> = times.iter().map(|time| *time > now || *self == Self::default()).collect();
         for (position, time) in times.iter().enumerate().rev().filter(|(_, time)| **time <= now) {
