@@ -1,5 +1,7 @@
 //! Volumes with a standby, under a writer that records each write after its sync. The record is on no machine's disk.
 
+mod recovery;
+
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -237,8 +239,9 @@ fn an_existing_volume_gets_a_standby_and_switches_without_loss_on_request_at_a_r
             "request" => assert!(site.cluster.cli(&old, &["volume", "failover", "journal"]).contains("nothing was lost")),
             "reboot" => site.cluster.reboot(&old),
             _ => {
-                let output = site.cluster.cli_when_healthy(&new, &["node", "maintenance", &old]);
-                assert!(output.as_ref().is_ok_and(|text| text.contains("nothing was lost")), "{output:?}");
+                site.cluster.wait("the rebooted server", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
+                let output = site.cluster.cli(&new, &["node", "maintenance", &old]);
+                assert!(output.contains("nothing was lost"), "{output}");
             }
         }
         site.wait_for_writes(&new);

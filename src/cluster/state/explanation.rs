@@ -34,7 +34,7 @@ impl State {
             let requests = job.group(&problem.group).into_iter().flat_map(|group| group.volumes.values());
             let is_down = |volume: &Volume| self.node(volume.node).is_some_and(|node| node.status == NodeStatus::Down);
             let lost = requests.flat_map(|request| self.volumes_for(&job.key.namespace, request)).filter(|volume| is_down(volume));
-            explanation.commands.extend(lost.filter_map(|volume| Some(self.restore_command(volume)?.0)).take(MAX_RESTORES));
+            explanation.commands.extend(lost.filter_map(|volume| self.recovery_command(volume)).take(MAX_RESTORES));
         }
         explanations
     }
@@ -44,9 +44,13 @@ impl State {
     pub fn restore_command(&self, volume: &Volume) -> Option<(String, Timestamp)> {
         let row = self.object::<Backups>(&BackupSubject::Volume(volume.id)).filter(|_| *volume.plugin == *MKDIR_PLUGIN)?;
         let newest = row.snapshots.last().filter(|_| !volume.is_deleted())?;
+        Some((format!("pannier volume restore{} {}", namespace_flag(&volume.namespace), self.volume_argument(volume)), newest.time))
+    }
+
+    /// Identifies the volume in a command.
+    pub(crate) fn volume_argument(&self, volume: &Volume) -> String {
         let has_twin = self.volumes_named(&volume.namespace, &volume.name).any(|other| other.id != volume.id && !other.is_deleted());
-        let name = if has_twin { volume.id.short() } else { quoted(&volume.name).into_owned() };
-        Some((format!("pannier volume restore{} {name}", namespace_flag(&volume.namespace)), newest.time))
+        if has_twin { volume.id.short() } else { quoted(&volume.name).into_owned() }
     }
 }
 

@@ -177,6 +177,10 @@ impl StateView for Overlaid<'_> {
         self.view.named_volumes(namespace, name)
     }
 
+    fn fallback_advice(&self, volume: &Volume) -> Option<String> {
+        self.view.fallback_advice(volume)
+    }
+
     fn last_backup(&self, volume: VolumeId) -> Option<Timestamp> {
         self.view.last_backup(volume)
     }

@@ -81,6 +81,10 @@ pub trait StateView {
     fn named_volumes(&self, _namespace: &str, name: &Text) -> NamedVolumes {
         NamedVolumes { name: name.clone(), ..NamedVolumes::default() }
     }
+    /// The advice to use a standby's copy, if one goes before the volume's backups.
+    fn fallback_advice(&self, _volume: &Volume) -> Option<String> {
+        None
+    }
     /// The time of the newest backup that can be restored.
     fn last_backup(&self, _volume: VolumeId) -> Option<Timestamp> {
         None

@@ -122,6 +122,10 @@ impl StateView for View<'_> {
         self.0.named_volumes(namespace, name, None)
     }
 
+    fn fallback_advice(&self, volume: &Volume) -> Option<String> {
+        Some(self.0.fallback(volume)?.advice())
+    }
+
     fn last_backup(&self, volume: VolumeId) -> Option<Timestamp> {
         Some(self.0.object::<Backups>(&BackupSubject::Volume(volume))?.snapshots.last()?.time)
     }

@@ -8,11 +8,17 @@ use pannier_util::byte_size::human_size;
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
     #[error(
-        "the volume's data is missing: there is no directory {}. Mount its disk again, or restore a backup. If the volume was made or \
-         restored while that disk was away, its data is below the mount point: unmount the disk to reach it",
+        "the volume's data is missing: there is no directory {}. Mount its disk again, use a standby's copy, or restore a backup. If the \
+         volume was made or restored while that disk was away, its data is below the mount point: unmount the disk to reach it",
         .0.display()
     )]
     Missing(PathBuf),
+    #[error(
+        "the list of standby copies, {}, is damaged, so they stay as they are. Save what you need from images/*/standby beside it, and \
+         remove the list: the node then deletes these copies, and receives new ones",
+        .0.display()
+    )]
+    DamagedList(PathBuf),
     #[error(
         "the volume's data is missing: there is no directory {}, but the node has the newer copy {}, which the cluster's state does not \
          know. `pannier volume adopt` uses that copy",

@@ -3,6 +3,7 @@
 //! One file names the newest complete snapshot of each volume. A single write replaces those of a set, so they always fit together.
 
 use std::fs;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::btrfs;
 use crate::error::{VolumeError, failed};
-use crate::store::{Store, make};
+use crate::store::{RETIRED, Store, make};
 use pannier_model::VolumeId;
 use pannier_model::standby::RECEIVED;
 use pannier_util::atomic_file::{self, Durability, Mode};
@@ -40,8 +41,14 @@ impl Store {
         self.root().join("standbys")
     }
 
-    fn listed(&self) -> Vec<ReceivedCopy> {
-        fs::read(self.list_file()).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    /// A list that cannot be read is an error, because snapshots that it does not name are deleted.
+    fn listed(&self) -> Result<Vec<ReceivedCopy>, VolumeError> {
+        let file = self.list_file();
+        match fs::read(&file) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| VolumeError::DamagedList(file)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(failed("read", &file)(error)),
+        }
     }
 
     fn write_list(&self, copies: &[ReceivedCopy]) -> Result<(), VolumeError> {
@@ -55,7 +62,7 @@ impl Store {
     }
 
     pub fn received(&self) -> Vec<ReceivedCopy> {
-        let mut copies = self.listed();
+        let mut copies = self.listed().unwrap_or_default();
         copies.retain(|copy| self.received_path(copy.volume).join(&copy.snapshot).is_dir());
         copies
     }
@@ -65,14 +72,14 @@ impl Store {
         self.make_image(id)?;
         let (_list, directory) = (lock(&LIST), self.received_path(id));
         make(&directory)?;
-        let listed = self.listed().into_iter().find(|copy| copy.volume == id);
+        let listed = self.listed()?.into_iter().find(|copy| copy.volume == id);
         btrfs::delete_others(&directory, listed.as_ref().map(|copy| copy.snapshot.as_str())).map(|()| directory)
     }
 
-    /// Makes these snapshots the ones that count, and deletes the earlier ones.
+    /// Makes these snapshots the ones that count, and deletes the earlier ones. Retire those of another generation first.
     pub fn commit_received(&self, copies: &[ReceivedCopy]) -> Result<(), VolumeError> {
         let _list = lock(&LIST);
-        let mut listed = self.listed();
+        let mut listed = self.listed()?;
         let is_listed = |copy: &ReceivedCopy| {
             let is_same = |old: &&ReceivedCopy| *copy == ReceivedCopy { taken_at: copy.taken_at, ..(*old).clone() };
             listed.iter().find(is_same).is_some_and(|old| copy.taken_at.waited_since(old.taken_at) < TIME_PRECISION)
@@ -91,27 +98,64 @@ impl Store {
 
     /// Makes the received copy with this number a complete copy, if there is one.
     pub fn promote(&self, id: VolumeId, number: u32) -> Result<(), VolumeError> {
-        let list = lock(&LIST);
+        let _list = lock(&LIST);
         let Some(copy) = self.received().into_iter().find(|copy| (copy.volume, copy.number) == (id, number)) else { return Ok(()) };
         if !self.copies(id).contains(&number) {
             btrfs::writable_snapshot(&self.received_path(id).join(copy.snapshot), &self.image(id).directory.join(number.to_string()))?;
         }
-        drop(list);
         // A full disk must not keep tasks from the copy. The next call tries again.
-        self.discard_received(id, Some(number)).or_log();
+        self.delete_received(id).or_log();
         Ok(())
     }
 
-    /// Deletes the snapshots of a volume if they are the copy with this number, or with `None`, if they are no complete copy.
-    pub fn discard_received(&self, id: VolumeId, number: Option<u32>) -> Result<(), VolumeError> {
+    /// Makes a received copy the retired copy with this number, unless it was renewed or promoted meanwhile.
+    pub fn retire_received(&self, copy: &ReceivedCopy, number: u32, now: Timestamp) -> Result<(), VolumeError> {
         let _list = lock(&LIST);
-        let (own, others): (Vec<_>, Vec<_>) = self.listed().into_iter().partition(|copy| copy.volume == id);
-        if own.first().map(|copy| copy.number) != number {
+        if !self.listed()?.contains(copy) {
             return Ok(());
         }
-        if number.is_some() {
-            self.write_list(&others)?;
+        let retired = self.image(copy.volume).directory.join(format!("{number}{RETIRED}{}", now.seconds()));
+        if retired.exists() {
+            return Err(VolumeError::Exists(retired));
+        }
+        btrfs::writable_snapshot(&self.received_path(copy.volume).join(&copy.snapshot), &retired)?;
+        self.delete_received(copy.volume)
+    }
+
+    /// Deletes what an interrupted first transfer of a volume has left.
+    pub fn discard_incomplete_snapshots(&self, id: VolumeId) -> Result<(), VolumeError> {
+        let _list = lock(&LIST);
+        if self.listed()?.iter().any(|copy| copy.volume == id) {
+            return Ok(());
         }
         btrfs::delete_all(&self.received_path(id))
+    }
+
+    /// Deletes the snapshots of a volume after another copy has got their data. The caller holds [`LIST`].
+    fn delete_received(&self, id: VolumeId) -> Result<(), VolumeError> {
+        let mut listed = self.listed()?;
+        listed.retain(|copy| copy.volume != id);
+        self.write_list(&listed)?;
+        btrfs::delete_all(&self.received_path(id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_list_is_not_taken_for_an_empty_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::new(directory.path().to_owned());
+        let id = VolumeId(1);
+        fs::create_dir_all(store.received_path(id)).unwrap();
+        fs::write(store.list_file(), "[{").unwrap();
+        assert!(matches!(store.discard_incomplete_snapshots(id), Err(VolumeError::DamagedList(_))));
+        assert!(store.received_path(id).exists());
+
+        fs::remove_file(store.list_file()).unwrap();
+        store.discard_incomplete_snapshots(id).unwrap();
+        assert!(!store.received_path(id).exists());
     }
 }

@@ -33,7 +33,7 @@ use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 
 const STAGING: &str = ".staging";
-const RETIRED: &str = ".retired-";
+pub(crate) const RETIRED: &str = ".retired-";
 const REMOVING: &str = "removing";
 
 #[derive(Clone, Debug)]

@@ -13,15 +13,19 @@ use pannier_util::clock::Timestamp;
 /// A volume and the number of one of its copies.
 pub type CopyKey = (VolumeId, u32);
 
-/// What a node writes to its disk before a task may use a copy.
+/// What a node writes to its disk before a task may use a copy, and when it has received one as a standby.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CopyRecord {
-    /// The volume as the node last saw it with this copy.
+    /// The volume as the node last saw it with this copy. For a standby's copy, it names the node and the number of the original.
     pub volume: Arc<Volume>,
     /// The index of the state at that time.
     pub seen_at: u64,
     /// The generation that has taken the place of this copy; 0: the node knows of none.
     pub replaced_by: u32,
+    /// A standby's copy has what was written until this time. `None` while the copy is being renewed, because each change of a report
+    /// is a write to the state.
+    #[serde(default)]
+    pub copied_at: Option<Timestamp>,
 }
 
 /// One directory with the data of a volume.
@@ -66,6 +70,21 @@ impl VolumeCopy {
         self.path.strip_suffix(crate::standby::RECEIVED).is_some_and(|rest| rest.ends_with(&format!("/{}/", self.volume)))
     }
 
+    /// Whether a standby has received it, and no task has used it since. It may be retired.
+    pub fn is_from_standby(&self) -> bool {
+        self.is_received() || self.recorded().is_some_and(|original| original.copy != self.number)
+    }
+
+    /// See [`CopyRecord::copied_at`].
+    pub fn copied_at(&self) -> Option<Timestamp> {
+        self.record.as_ref()?.copied_at
+    }
+
+    /// Orders the copies of one volume from the oldest data to the newest. An original is newer than what standbys have of it.
+    pub fn recency(&self) -> (u32, bool, Timestamp) {
+        (self.generation(), !self.is_from_standby(), self.copied_at().unwrap_or(Timestamp(i64::MAX)))
+    }
+
     /// 0 without a record.
     pub fn generation(&self) -> u32 {
         self.recorded().map_or(0, |volume| volume.generation())
@@ -78,6 +97,9 @@ impl VolumeCopy {
 }
 
 impl CopyRecord {
+    /// The format level of [`Self::copied_at`].
+    pub const TIME_SINCE: u32 = 17;
+
     /// Whether the volume was in use after the deletion that `volume` shows.
     pub fn outlives(&self, volume: &Volume) -> bool {
         volume.is_deleted() && !self.volume.is_deleted() && self.seen_at > volume.modify_index

@@ -26,7 +26,7 @@ impl Object for NodeCopies {
             number: volume.copy,
             path: "/data".into(),
             retired_at: Some(pannier_util::clock::Timestamp(3)),
-            record: Some(CopyRecord { volume: volume.into(), seen_at: 4, replaced_by: 10 }),
+            record: Some(CopyRecord { volume: volume.into(), seen_at: 4, replaced_by: 10, copied_at: None }),
         };
         Self { discarded: vec![copy.key()], expired: vec![copy.path.clone()], copies: vec![copy], ..Self::new(NodeId(2), "n2".into()) }
     }

@@ -54,7 +54,7 @@ impl State {
         if list.expired.contains(&copy.path) {
             return Err(CopyRefusal::Expired);
         }
-        if self.is_standby_copy(listed) {
+        if self.needs_failover(listed) {
             return Err(CopyRefusal::Standby);
         }
         let stored = self.volume(copy.volume);

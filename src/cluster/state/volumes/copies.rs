@@ -81,6 +81,12 @@ impl<'a> ListedCopy<'a> {
         format!("{}-{}-{}", self.copy.volume.short(), self.copy.number, self.list.node.short())
     }
 
+    /// Its path, for an advice to adopt it.
+    pub fn place(&self) -> String {
+        let caveat = if self.copy.is_from_standby() { " (a standby's copy: the original may be newer, if its node returns)" } else { "" };
+        format!("{}{caveat}", self.copy.path)
+    }
+
     /// `verb` is `adopt` or `discard`.
     pub fn command(&self, verb: &str) -> String {
         let namespace = self.copy.recorded().map(|volume| namespace_flag(&volume.namespace)).unwrap_or_default();
@@ -96,7 +102,8 @@ impl<'a> Conflict<'a> {
     }
 
     pub fn cause(self) -> String {
-        let (node, path) = (&self.copy().list.node_name, &self.copy().copy.path);
+        let node = &self.copy().list.node_name;
+        let path = self.copy().place();
         match self {
             Self::Newer(_) => format!("the cluster's state names an outdated copy; the newest data is on {node}, in {path}"),
             Self::Replaced(_) => format!("its copy on {node} is outdated, and no node reports the newer one; bring its node or disk back"),
@@ -140,14 +147,9 @@ impl State {
             .find(|listed| listed.copy.number == volume.copy && listed.is_current() && is_other(listed.list.node))
     }
 
-    /// Whether the copy is that of a current standby.
-    pub fn is_standby_copy(&self, listed: ListedCopy<'_>) -> bool {
-        listed.copy.is_received() && self.volume(listed.copy.volume).is_some_and(|volume| volume.standby_on(listed.list.node).is_some())
-    }
-
-    /// Whether no other copy of its volume was in use later.
+    /// Whether no other copy of its volume has newer data.
     pub fn is_newest_copy(&self, listed: ListedCopy<'_>) -> bool {
-        self.copies_of_volume(listed.copy.volume).all(|other| other.is_discarded() || other.copy.generation() <= listed.copy.generation())
+        self.copies_of_volume(listed.copy.volume).all(|other| other.is_discarded() || other.copy.recency() <= listed.copy.recency())
     }
 
     /// Whether the copy has the newest data of a live volume that the state lacks.
@@ -168,14 +170,15 @@ impl State {
         let named = self.copies_on(volume.node, volume.id).find(|listed| listed.is_named_by(volume));
         let generation = volume.generation().max(named.map_or(0, |named| named.copy.generation()));
         let newer = self.copies_of_volume(volume.id).filter(|other| !other.is_discarded() && other.copy.generation() > generation);
-        let newer = newer.max_by_key(|other| (other.copy.generation(), other.copy.retired_at.is_none())).map(Conflict::Newer);
+        let newer = newer.max_by_key(|other| (other.copy.recency(), other.copy.retired_at.is_none())).map(Conflict::Newer);
         let record = named.and_then(|named| named.copy.record.as_ref());
         if volume.is_deleted() {
             return newer.or(named.filter(|_| record.is_some_and(|record| record.outlives(volume))).map(Conflict::UsedAfterDeletion));
         }
         let replaced = named.zip(record.filter(|record| record.replaced_by > generation)).map(|(named, record)| {
             // The successor has no record if its node has not heard of the switch.
-            let successor = self.copies_of_volume(volume.id).find(|other| other.copy.number == record.replaced_by && !other.is_discarded());
+            let mut originals = self.copies_of_volume(volume.id).filter(|other| !other.copy.is_from_standby());
+            let successor = originals.find(|other| other.copy.number == record.replaced_by && !other.is_discarded());
             successor.map_or(Conflict::Replaced(named), Conflict::Newer)
         });
         self.namesake(volume).map(Conflict::Namesake).or(newer).or(replaced)
@@ -205,7 +208,9 @@ impl State {
         let is_reachable = self.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready);
         let works =
             || is_reachable && matches!(volume.status, VolumeStatus::Ready { .. }) && has_data() && self.volume_conflict(volume).is_none();
-        (listed.is_discarded() && !listed.is_named_by(volume)) || works()
+        // The leader discards the copies of former standbys by itself, so that is not an operator's decision.
+        let is_given_up = listed.is_discarded() && !listed.is_named_by(volume) && !listed.copy.is_from_standby();
+        is_given_up || works()
     }
 
     /// Whether the node has live data, whether the state has its volume or not.

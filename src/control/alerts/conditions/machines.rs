@@ -76,7 +76,8 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
     let cause = if affected.is_empty() && state.maintenance_since(node).is_some() {
         IN_MAINTENANCE.to_owned()
     } else if node.is_awaited() {
-        "it has not joined since the recovery. Join it with a new token; if it is lost, restore its volumes and purge it".to_owned()
+        "it has not joined since the recovery. Join it with a new token; if it is lost, fail over or restore its volumes and purge it"
+            .to_owned()
     } else {
         format!("its heartbeats are missing; check the machine, its network and its agent{also}")
     };

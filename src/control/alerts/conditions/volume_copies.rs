@@ -17,11 +17,15 @@ pub(super) fn add(found: &mut Conditions, state: &State) {
             (Some(conflict), _) => {
                 let command = if matches!(conflict, Conflict::Replaced(_)) { status() } else { conflict.copy().command("adopt") };
                 let problem = "has newer data than the cluster's state knows";
-                found.add(about(state, volume, ConditionKind::VolumeConflict, problem, &conflict.cause(), &[command]));
+                let cause = match conflict {
+                    Conflict::Replaced(_) => with_fallback(state, volume, conflict.cause()),
+                    _ => conflict.cause(),
+                };
+                found.add(about(state, volume, ConditionKind::VolumeConflict, problem, &cause, &[command]));
             }
             (None, VolumeStatus::Unavailable { reason, .. }) if !volume.is_deleted() => {
                 let Some(node) = state.node(volume.node).filter(|node| node.status == NodeStatus::Ready) else { continue };
-                let cause = format!("on {}, {reason}", node.name);
+                let cause = with_fallback(state, volume, format!("on {}, {reason}", node.name));
                 found.add(about(state, volume, ConditionKind::VolumeUnavailable, "is unavailable", &cause, &[status()]));
             }
             (None, _) => {}
@@ -29,10 +33,19 @@ pub(super) fn add(found: &mut Conditions, state: &State) {
     }
     for listed in state.listed_copies().filter(|listed| state.is_unknown_volume(*listed)) {
         let Some(volume) = listed.copy.recorded() else { continue };
-        let (node, path) = (&listed.list.node_name, &listed.copy.path);
+        let node = &listed.list.node_name;
+        let path = listed.place();
         let cause = format!("its data is on {node}, in {path}. Adopt it; if it is no longer needed, use `pannier volume discard` instead");
         let problem = "is missing from the cluster's state";
         found.add(about(state, volume, ConditionKind::VolumeConflict, problem, &cause, &[listed.command("adopt")]));
+    }
+}
+
+/// Adds the way out that a standby's copy offers.
+fn with_fallback(state: &State, volume: &Volume, cause: String) -> String {
+    match state.fallback(volume) {
+        Some(fallback) => format!("{cause}. If that data is lost, {}", fallback.advice()),
+        None => cause,
     }
 }
 

@@ -4,9 +4,8 @@ use super::{Conditions, condition, jobs};
 use pannier_model::alert::Alert;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::volume_backup::{BackupSubject, Backups};
-use pannier_model::{Eligibility, JobStatus, Node, NodeStatus};
+use pannier_model::{Eligibility, JobStatus, Node, NodeStatus, Volume};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 
 /// Each volume has a condition of its own, because those who see the node's may not know its name. `is_silenced`: the node's is.
@@ -26,29 +25,15 @@ pub(super) fn add(found: &mut Conditions, state: &State, node: &Node, is_silence
         if affected.is_empty() {
             continue;
         }
-        let (name, restore) = (&node.name, state.restore_command(volume));
-        let standby = volume.standby_nodes().find_map(|standby| state.node(standby.node));
-        let mut cause = match &restore {
-            _ if standby.is_some() => format!(
-                "it is on {name}, which does not answer. Its standby {} takes over by itself if its copy is recent and `failover` is \"auto\"",
-                standby.map_or("", |node| &*node.name)
-            ),
-            Some((_, time)) => format!(
-                "it is on {name}, which does not answer. Bring {name} back; or make sure that it is off, and restore the backup of {}",
-                whole_seconds(*time)
-            ),
-            None => format!("it is on {name}, which does not answer, and it has no backup that could replace it. Bring {name} back"),
-        };
+        let mut cause = format!("it is on {}, which does not answer{}", node.name, ways_out(state, volume, &node.name));
         let other = state.copy_on_other_node(volume);
         if let Some(other) = other {
             let node = &other.list.node_name;
             cause += &format!(". But the ready node {node} reports the same copy: if it has the original disk, adopt that instead");
         }
-        let is_explained =
-            (restore.is_none() && other.is_none() && standby.is_none()) || is_silenced || node.eligibility == Eligibility::Ineligible;
-        let failover = standby.map(|_| format!("pannier volume failover{} {}", namespace_flag(&volume.namespace), volume.name));
-        let commands: Vec<String> =
-            failover.into_iter().chain(other.map(|other| other.command("adopt"))).chain(restore.map(|(command, _)| command)).collect();
+        let commands: Vec<String> = other.map(|other| other.command("adopt")).into_iter().chain(state.recovery_command(volume)).collect();
+        let has_no_way_out = commands.is_empty() && state.fallback(volume).is_none();
+        let is_explained = has_no_way_out || is_silenced || node.eligibility == Eligibility::Ineligible;
         let subject = Subject::Volume { namespace: volume.namespace.clone(), id: volume.id };
         let title = format!("Volume {} is unavailable", volume.name);
         found.add(Condition {
@@ -60,6 +45,24 @@ pub(super) fn add(found: &mut Conditions, state: &State, node: &Node, is_silence
     }
 }
 
+/// Continues the sentence that the volume's node, `name`, does not answer.
+fn ways_out(state: &State, volume: &Volume, name: &str) -> String {
+    let backup_time = state.restore_command(volume).map(|(_, time)| whole_seconds(time));
+    let without_standby = match backup_time {
+        Some(time) => format!(". Bring {name} back; or make sure that it is off, and restore the backup of {time}"),
+        None => format!(", and it has no backup that could replace it. Bring {name} back"),
+    };
+    let Some(fallback) = state.fallback(volume) else { return without_standby };
+    let standby = &fallback.listed.list.node_name;
+    if fallback.command.is_none() {
+        format!("{without_standby}. If you can, {}", fallback.advice())
+    } else if state.needs_failover(fallback.listed) {
+        format!(". Its standby {standby} takes over by itself if its copy is recent and `failover` is \"auto\"")
+    } else {
+        format!(". Bring {name} back; or make sure that it is off, and adopt {}", fallback.description())
+    }
+}
+
 /// The note for the end of an alert during which a volume was restored on another node.
 pub fn restore_note(state: &State, alert: &Alert) -> Option<String> {
     let mut copies = state.objects::<Backups>().filter_map(|row| Some((row.subject, row.left_copy.as_ref()?)));
@@ -67,7 +70,12 @@ pub fn restore_note(state: &State, alert: &Alert) -> Option<String> {
         (ConditionKind::VolumeUnavailable, Subject::Volume { id, .. }) => {
             let (_, left) = copies.find(|(subject, left)| *subject == BackupSubject::Volume(*id) && left.left_at >= alert.began_at)?;
             let (time, path, node) = (whole_seconds(left.backup_time), &left.path, &state.node(left.node)?.name);
-            Some(format!("the backup of {time} was restored. What was written after it is only in {path} on {node}"))
+            let mut note = format!("the backup of {time} was restored. What was written after it is only in {path} on {node}");
+            let kept = state.copies_of_volume(*id).filter(|listed| listed.copy.copied_at() > Some(left.backup_time));
+            if let Some(listed) = kept.max_by_key(|listed| listed.copy.recency()) {
+                note += &format!(", and for a day in the standby copy on {}: see pannier volume copies", listed.list.node_name);
+            }
+            Some(note)
         }
         (ConditionKind::NodeDown, Subject::Node(id)) => {
             copies.find(|(_, left)| left.node == *id && left.left_at >= alert.began_at).zip(state.node(*id))?;

@@ -80,7 +80,7 @@ impl JobVolumes<'_> {
             Refusal::Held(_) => vec![format!("wait: the instance starts afterwards; `pannier volume status {name}` shows the progress")],
             Refusal::Unavailable(volume) if volume.path().is_some() => {
                 let repair = format!("bring the data back on {}", node_name(self.view, volume));
-                [repair].into_iter().chain(restore(self.view, volume)).collect()
+                [repair].into_iter().chain(recover(self.view, volume)).collect()
             }
             Refusal::Unavailable(volume) => {
                 vec![format!("remove the cause, then `pannier volume delete {}`: the volume never had data", volume.id.short())]
@@ -163,22 +163,24 @@ fn wait_for_node(view: &dyn StateView, volume: &Volume) -> Option<Wait> {
         node => {
             let wait = format!("wait, or bring {node_name} back: the volume then keeps all its data");
             let is_dead = node.as_ref().is_none_or(|node| node.status == NodeStatus::Down);
-            let otherwise = fail_over(volume).or_else(|| restore(view, volume)).or_else(|| is_dead.then(|| give_up(volume)));
+            let otherwise = recover(view, volume).or_else(|| is_dead.then(|| give_up(volume)));
             let status = node.map_or("gone", |node| node.status.name());
-            (format!("is {status}"), [wait].into_iter().chain(otherwise).collect())
+            (format!("is {status}"), [wait].into_iter().chain(wait_for_standby(volume)).chain(otherwise).collect())
         }
     };
     Some(Wait { reason: format!("volume {name:?} is on {node_name}, which {condition}"), ways_out })
 }
 
-/// The advice for a volume with a standby.
-fn fail_over(volume: &Volume) -> Option<String> {
-    let (standby, name) = (volume.standby.as_ref().filter(|_| volume.standby_nodes().next().is_some())?, &volume.name);
-    Some(if standby.policy.failover == FailoverMode::Auto && standby.problem.is_none() {
-        format!("wait: its standby takes over by itself; `pannier volume status {name}` shows that")
-    } else {
-        format!("use its standby, without the last writes: `pannier volume failover -force {name}`")
-    })
+/// The advice for a volume that fails over by itself.
+fn wait_for_standby(volume: &Volume) -> Option<String> {
+    let standby = volume.standby.as_ref()?;
+    let takes_over = volume.standby_nodes().next().is_some() && standby.policy.failover == FailoverMode::Auto && standby.problem.is_none();
+    takes_over.then(|| format!("wait: its standby takes over by itself; `pannier volume status {}` shows that", volume.name))
+}
+
+/// The advice to use the newest data apart from the volume's own copy.
+fn recover(view: &dyn StateView, volume: &Volume) -> Option<String> {
+    view.fallback_advice(volume).or_else(|| restore(view, volume))
 }
 
 /// The advice to restore the newest backup, if there is one.

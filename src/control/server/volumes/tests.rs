@@ -2,7 +2,9 @@
 
 use super::copies;
 use super::purger::Kept;
+use pannier_model::standby::{RECEIVED, Standby, StandbyNode, StandbyPolicy};
 use pannier_model::volume::{RECOVERABLE_FOR, VolumeOperation, VolumeStatus};
+use pannier_model::volume_backup::{BackupSubject, Backups, SavedBackup};
 use pannier_model::volume_copy::{CopyRecord, NodeCopies, VolumeCopy};
 use pannier_model::{NodeId, NodeStatus, Volume, VolumeId, fixtures};
 use pannier_state::objects::Write;
@@ -30,7 +32,7 @@ fn state_with(volume: Volume) -> State {
 /// The node of `recorded` reports this one copy.
 fn report(state: &mut State, recorded: Volume, retired_at: Option<Timestamp>, replaced_by: u32) {
     let (node, volume, number, path) = (recorded.node, recorded.id, recorded.copy, recorded.path().unwrap().clone());
-    let record = Some(CopyRecord { volume: recorded.into(), seen_at: state.index() + 1, replaced_by });
+    let record = Some(CopyRecord { volume: recorded.into(), seen_at: state.index() + 1, replaced_by, copied_at: None });
     let copies = vec![VolumeCopy { volume, number, path, retired_at, record }];
     state.must(Write::put(NodeCopies { copies, ..NodeCopies::new(node, "node".into()) }).into());
 }
@@ -112,4 +114,64 @@ fn an_unknown_volume_stops_only_an_earlier_one_of_its_name_and_that_keeps_its_da
     let adoption = state.adopt_copy(copy, None, NOW).unwrap();
     state.must(Command::WriteObjects { writes: adoption.writes });
     assert_eq!(["db", &adoption.renamed[0]].map(|name| state.volume_named("default", name).unwrap().id), [VolumeId(2), DB]);
+}
+
+const STANDBY: StandbyNode = StandbyNode { node: NodeId(2), number: 9, assigned_at: NOW };
+
+fn with_standby(volume: Volume) -> Volume {
+    let standby = Standby { nodes: vec![STANDBY], ..Standby::new(StandbyPolicy::default(), DB) };
+    Volume { standby: Some(standby.into()), ..volume }
+}
+
+/// The report of [`STANDBY`], with a copy of `original`.
+fn standby_report(original: Volume, copied_at: Option<Timestamp>) -> NodeCopies {
+    let path = format!("/images/{DB}/{RECEIVED}").into();
+    let record = Some(CopyRecord { volume: original.into(), seen_at: 0, replaced_by: 0, copied_at });
+    let copies = vec![VolumeCopy { volume: DB, number: STANDBY.number, path, retired_at: None, record }];
+    NodeCopies { copies, ..NodeCopies::new(STANDBY.node, "standby".into()) }
+}
+
+#[test]
+fn the_advice_names_the_newer_of_a_standby_copy_and_a_backup() {
+    for (stored, copied_at, expected) in [
+        (with_standby(volume(1, 0)), None, "failover"),
+        (with_standby(volume(1, 0)), Some(Timestamp(NOW.0 + 1)), "failover"),
+        (with_standby(volume(1, 0)), Some(Timestamp(NOW.0 - 1)), "restore"),
+        (with_standby(volume(1, 20)), Some(Timestamp(NOW.0 + 1)), "adopt"),
+        (volume(1, 0), Some(Timestamp(NOW.0 + 1)), "adopt"),
+    ] {
+        let mut state = state_with(stored);
+        let snapshots = vec![SavedBackup { id: "0a".into(), time: NOW, files: 1, bytes: 1, added_bytes: 1 }];
+        state.must(Write::put(Backups { snapshots, ..Backups::new(BackupSubject::Volume(DB), "".into(), "".into(), NOW) }).into());
+        state.must(Write::put(standby_report(volume(1, 0), copied_at)).into());
+        let command = state.recovery_command(state.volume(DB).unwrap()).unwrap();
+        assert!(command.starts_with(&format!("pannier volume {expected} ")), "{command}");
+    }
+}
+
+#[test]
+fn a_standby_copy_that_is_newer_than_the_state_can_be_adopted_but_its_original_goes_first() {
+    let mut state = state_with(with_standby(volume(1, 0)));
+    state.must(Write::put(standby_report(volume(1, 20), Some(NOW))).into());
+    let newest = state.volume_conflict(state.volume(DB).unwrap()).unwrap().copy();
+    assert_eq!(state.adopt_copy(newest, None, NOW).unwrap().volume.node, STANDBY.node);
+
+    report(&mut state, volume(1, 20), None, 0);
+    assert_eq!(state.volume_conflict(state.volume(DB).unwrap()).unwrap().copy().list.node, NodeId(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retired_copy_of_a_former_standby_stays_while_its_volume_cannot_be_used() {
+    let missing = VolumeStatus::Unavailable { path: "/0".into(), size: 0, reason: "no disk".into() };
+    for (stored, is_removed) in [(volume(1, 0), true), (Volume { status: missing, ..volume(1, 0) }, false)] {
+        let mut state = state_with(stored);
+        report(&mut state, volume(1, 0), None, 0);
+        let mut list = standby_report(volume(1, 0), Some(NOW));
+        list.copies[0].path = "/9.retired-0".into();
+        list.copies[0].retired_at = Some(NOW);
+        list.discarded.push((DB, STANDBY.number));
+        state.must(Write::put(list).into());
+        pass_a_day(&mut state).await;
+        assert_eq!(copies::work(&state, STANDBY.node).unwrap().to_remove.len(), usize::from(is_removed));
+    }
 }

@@ -9,6 +9,7 @@ use pannier_model::volume::{Volume, VolumeClaim};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, NodeStatus};
 use pannier_state::volume_copies::{Conflict, ListedCopy};
+use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::volume::HostVolume;
 use pannier_wire::types::volume_copy::{CopyState, VolumeCopy};
@@ -48,6 +49,11 @@ impl VisibleState {
             let state = if volume.is_deleted() { "deleted" } else { "unavailable" };
             (shown.state, shown.problem, shown.recoverable_until) = (state.to_owned(), conflict.message(), None);
         }
+        let has_newer_copy = self.state.volume_conflict(volume).is_some_and(|conflict| !matches!(conflict, Conflict::Replaced(_)));
+        let is_silent = self.state.node(volume.node).is_none_or(|node| node.is_suspect);
+        if (is_silent || !shown.problem.is_empty()) && !has_newer_copy {
+            shown.fallback = self.state.fallback(volume).map(|fallback| fallback.advice()).unwrap_or_default();
+        }
         let copies = self.state.copies_of_volume(volume.id).chain(self.state.unknown_copies_named(&volume.namespace, &volume.name));
         shown.other_copies = copies.filter_map(|listed| self.show_copy(listed)).filter(|copy| copy.state != CopyState::InUse).collect();
         shown
@@ -61,10 +67,10 @@ impl VisibleState {
         })
     }
 
-    /// Of a node that has left the cluster, only the copies with the newest data still matter. Those of standbys are shown with their volume.
+    /// Of a node that has left the cluster, only the copies with the newest data still matter.
     fn show_copy(&self, listed: ListedCopy<'_>) -> Option<VolumeCopy> {
         let has_node = self.state.node(listed.list.node).is_some();
-        Some(self.describe_copy(listed)).filter(|copy| (has_node || copy.state == CopyState::Newest) && !self.state.is_standby_copy(listed))
+        Some(self.describe_copy(listed)).filter(|copy| has_node || copy.state == CopyState::Newest)
     }
 
     pub(crate) fn describe_copy(&self, listed: ListedCopy<'_>) -> VolumeCopy {
@@ -89,6 +95,8 @@ impl VisibleState {
             path: copy.path.to_string(),
             generation: copy.generation(),
             state,
+            standby: self.state.is_standby_copy(listed),
+            copied_at: copy.copied_at().map(Timestamp::rfc3339),
         }
     }
 

@@ -98,7 +98,10 @@ fn node_problems(nodes: &[NodeListStub], conditions: &[Condition], style: Style)
         let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };
         let is_successor = |other: &NodeListStub| other.name == node.name && other.create_index > node.create_index;
         let (advice, commands): (_, &[_]) = if node.awaited {
-            (". Join it with a new token; if it is lost, restore its volumes and remove it", &["volume status -node", "node purge"])
+            (
+                ". Join it with a new token; if it is lost, fail over or restore its volumes and remove it",
+                &["volume status -node", "node purge"],
+            )
         } else if node.status == NodeStatus::Down && nodes.iter().any(is_successor) {
             ("; a newer node has its name. If that replaces it, remove the old one", &["node purge"])
         } else if is_unreachable(node) {

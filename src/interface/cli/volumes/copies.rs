@@ -155,11 +155,15 @@ async fn matching(session: &Session, name: &str) -> anyhow::Result<Vec<VolumeCop
 
 pub(super) fn table(copies: &[VolumeCopy], session: &Session) -> Table {
     let mut table = Table::new(["Copy", "Volume", "Node", "Generation", "State", "Path"]);
-    for VolumeCopy { id, name, node_name, generation, state, path, .. } in copies {
-        table.row([id.into(), name.into(), node_name.into(), generation.to_string().into(), state.name().into(), path.into()]);
+    for copy in copies {
+        let VolumeCopy { id, name, node_name, generation, path, .. } = copy;
+        table.row([id.into(), name.into(), node_name.into(), generation.to_string().into(), copy.state_name().into(), path.into()]);
     }
     if session.client.namespace() == Some("*") {
         table.column("Namespace", copies.iter().map(|copy| (&copy.namespace).into()));
+    }
+    if copies.iter().any(|copy| copy.copied_at.is_some()) {
+        table.column("Copied", copies.iter().map(|copy| crate::time::at_text(copy.copied_at.as_deref()).into()));
     }
     table
 }

@@ -49,6 +49,9 @@ impl DeleteArgs {
         let volume = pick(volumes, &self.volume)?;
         let fate = match (volume.plugin_id.is_empty(), self.purge) {
             (true, _) => format!("Its files stay in {}.", volume.host_path),
+            (false, true) if volume.other_copies.iter().any(|copy| copy.node_id != volume.node_id) => {
+                "Its data is removed at once. Its copies on other nodes are removed after a day.".to_owned()
+            }
             (false, true) => "Its data is removed at once.".to_owned(),
             (false, false) => {
                 format!("Its data is removed after a day; until then `pannier volume recover {}` brings it back.", short(&volume.id))

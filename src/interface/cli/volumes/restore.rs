@@ -7,15 +7,18 @@ use super::backups::Source;
 use crate::backups::run::Waiting;
 use crate::connection::Connection;
 use crate::exit::Outcome;
+use crate::output::note;
+use crate::style::printable;
 use crate::{resolve, stdin};
 use pannier_client::Client;
 use pannier_wire::types::backup::RestoreRequest;
+use pannier_wire::types::volume::HostVolume;
 
 /// Restore a backup into a new volume, or replace the data of a volume by it
 ///
 /// The backup is written beside the data in use. Only when it is complete are the volume's tasks stopped, and started on it. The replaced
 /// data stays on its node for a day. If the volume's node is down, the volume moves to another one, and the old data stays until you
-/// remove it.
+/// remove it. A standby keeps its copy of the old data for a day.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -60,8 +63,13 @@ impl RestoreArgs {
             None => String::new(),
         };
         let destination = self.into.as_deref().or(name.split('@').next()).unwrap_or_default();
+        // The destination may be new, or the token may not read it.
+        let replaced = Box::pin(client.volume(destination, 0)).await.ok().map(|found| found.value);
+        if let Some(warning) = replaced.as_ref().and_then(HostVolume::restore_warning) {
+            note(&printable(&warning));
+        }
         let replace = self.yes || Box::pin(self.confirm(&client, destination)).await?;
-        let retired = Box::pin(retired_note(&client, destination)).await;
+        let retired = replaced.as_ref().and_then(retired_note);
         let (backup, into) = (self.backup.clone().unwrap_or_default(), self.into.clone().unwrap_or_default());
         let started = client.restore_volume(&RestoreRequest { name, backup, into, node_id, from, replace }).await?;
         self.waiting.follow(&client, &started, retired).await.map_err(|error| self.source.with_advice(error, &session, &self.volume))
@@ -90,9 +98,8 @@ impl RestoreArgs {
     }
 }
 
-/// Where the volume's node will keep the data that a restore replaces. `None` if there is no data, or the volume cannot be read.
-async fn retired_note(client: &Client, destination: &str) -> Option<String> {
-    let volume = client.volume(destination, 0).await.ok()?.value;
+/// Where the volume's node will keep the data that a restore replaces. `None` if there is no data.
+fn retired_note(volume: &HostVolume) -> Option<String> {
     if volume.state != "ready" {
         return None;
     }

@@ -124,7 +124,7 @@ impl StatusArgs {
 /// Writes to the standard error, because scripts read the list of volumes. An older server has no list of copies.
 async fn note_other_data(session: &Session, is_wanted: impl Fn(&VolumeCopy) -> bool) {
     let mut found = session.client.list_volume_copies().await.unwrap_or_default();
-    found.retain(is_wanted);
+    found.retain(|copy| !copy.standby && is_wanted(copy));
     if !found.is_empty() {
         let table = copies::table(&found, session).render(session.style);
         note(&format!("\nThe nodes have data that is not in use; see `pannier volume adopt` and `pannier volume discard`:\n{table}"));
@@ -169,6 +169,7 @@ pub(super) fn facts(volume: &HostVolume, verbose: bool) -> Pairs {
     facts.add_some("Node Pool", &volume.node_pool);
     facts.add("State", state(volume));
     facts.add_some("Problem", &volume.problem);
+    facts.add_some("Fallback", &volume.fallback);
     facts.add("Used", volume.usage());
     if let Some(standby) = &volume.standby {
         facts.add("Standby", standby.summary());

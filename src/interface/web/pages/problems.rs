@@ -153,12 +153,14 @@ fn volumes_of(context: &PageContext, cause: &Condition) -> Markup {
     let mut volumes = node.into_iter().flat_map(|id| context.state.volumes_of_node(id));
     html! {
         @if let Some(first) = volumes.next() {
+            @let volume = context.state.describe_volume(first);
             p {
                 b { "If it is lost," } " so is the volume " a href={ (super::volumes::ADDRESS) "/" (first.id) } { (first.name) }
                 @if volumes.next().is_some() { ", among others" }
-                ". " a href="/ui/docs/backup" { "Restore a backup" } " on a node that works."
+                @if volume.fallback.is_empty() { ". " a href="/ui/docs/backup" { "Restore a backup" } " on a node that works." }
+                @else { ". Then " (volume.fallback) "." }
             }
-            div class="row" { (super::volume_actions::render(context, &context.state.describe_volume(first))) }
+            div class="row" { (super::volume_actions::render(context, &volume)) }
         }
     }
 }

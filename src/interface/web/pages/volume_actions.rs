@@ -43,7 +43,10 @@ pub fn render(context: &PageContext, volume: &HostVolume) -> Markup {
         }
         @if let Some(status) = backups.as_ref().filter(|status| !status.backups.is_empty()) {
             @let choice = html! { select name="backup" { @for backup in status.backups.iter().rev() { option value=(backup.id) { (Timestamp(backup.time).rfc3339()) } } } };
-            @let inputs = html! { (field("Backup", &choice)) @if is_down && !others.is_empty() { (node) } (name) };
+            @let inputs = html! {
+                @if let Some(warning) = volume.restore_warning() { p { (warning) } }
+                (field("Backup", &choice)) @if is_down && !others.is_empty() { (node) } (name)
+            };
             (action("restore-volume", "Restore…", "Replaces the data. The tasks restart without the changes since that backup.", "restore", Some(inputs)))
         }
     }

@@ -8,6 +8,7 @@ use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
+use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 use pannier_wire::types::backup::BackupStatus;
 use pannier_wire::types::standby::VolumeStandby;
@@ -87,7 +88,7 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
             ("Namespace", html! { (volume.namespace) }),
             ("Created", components::time(stored.create_time)),
         ]))
-        @if !volume.problem.is_empty() { (components::lead(Severity::Bad, "No task can use it", &html! { (volume.problem) }, &html! {}, &html! {})) }
+        @if !volume.problem.is_empty() { (components::lead(Severity::Bad, "No task can use it", &html! { (volume.problem) (fallback(&volume)) }, &html! {}, &html! {})) }
         @if let Some(until) = &volume.recoverable_until {
             @let note = html! { "The data is removed at " time datetime=(until) data-plain { (until) } ". Until then, this brings the volume back:" };
             @let command = components::command(&format!("pannier volume recover {namespace}{}", id.short()));
@@ -121,6 +122,10 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
     Some(layout::page(context, &volume.name, ADDRESS, &content))
 }
 
+fn fallback(volume: &HostVolume) -> Markup {
+    html! { @if !volume.fallback.is_empty() { ". If that data is lost, " (volume.fallback) } }
+}
+
 fn standby_section(standby: &VolumeStandby, target: &str) -> Markup {
     let mut pairs = vec![("Copies", html! { (standby.summary()) })];
     pairs.extend((!standby.problem.is_empty()).then(|| ("Problem", html! { (standby.problem) })));
@@ -133,10 +138,16 @@ fn unused_copies(copies: &[VolumeCopy]) -> Markup {
     let headings = html! { th { "Volume" } th { "State" } th { "Node" } th { "Copy" } };
     let rows = html! {
         @for copy in copies {
-            tr { td class="wraps" { b { (copy.name) } } td { (copy.state.name()) } td { (copy.node_name) } td class="wraps" { code { (copy.id) } } }
+            @let copied_at = copy.copied_at.as_deref().and_then(Timestamp::from_rfc3339);
+            tr {
+                td class="wraps" { b { (copy.name) } }
+                td { (copy.state_name()) @if let Some(time) = copied_at { span class="quiet" { ", copied " (components::time(time)) } } }
+                td { (copy.node_name) }
+                td class="wraps" { code { (copy.id) } }
+            }
         }
     };
-    let note = "pannier volume adopt COPY uses one";
+    let note = if copies.iter().all(|copy| copy.standby) { "" } else { "pannier volume adopt COPY uses one" };
     html! { @if !copies.is_empty() { (components::section("Other copies", note, &html! {}, &components::table(&headings, &rows))) } }
 }
 

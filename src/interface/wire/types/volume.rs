@@ -71,6 +71,9 @@ pub struct HostVolume {
     /// Its copies that are not in use, and those of unknown volumes of its name.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub other_copies: Vec<super::volume_copy::VolumeCopy>,
+    /// While the volume is unavailable: how to use a standby's copy, unless a backup is known to be newer.
+    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "null_as_default")]
+    pub fallback: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::standby::VolumeStandby>,
 }
@@ -136,6 +139,18 @@ pub struct HostVolumeClaim {
 }
 
 impl HostVolume {
+    /// What a user has to know before a restore, if a standby has newer data than the backups.
+    pub fn restore_warning(&self) -> Option<String> {
+        if self.fallback.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "A standby has more recent data. Instead of a restore, {}. After a restore that copy is retired, and removed a day \
+             later; `pannier volume copies` lists it.",
+            self.fallback
+        ))
+    }
+
     /// Whether a standby is taking it over, or is about to do so by itself.
     pub fn awaits_standby(&self) -> bool {
         self.standby.as_ref().is_some_and(|standby| {

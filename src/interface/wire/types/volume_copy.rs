@@ -21,6 +21,10 @@ pub struct VolumeCopy {
     /// Of two copies of one volume, the one with the higher generation was in use later.
     pub generation: u32,
     pub state: CopyState,
+    /// Whether it is the copy of a current standby. Its state is `unused` then.
+    pub standby: bool,
+    /// A standby's copy that is no longer renewed has what was written until this time, in RFC 3339. `null` for other copies.
+    pub copied_at: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +56,13 @@ pub struct AdoptResponse {
     pub volume: super::volume::HostVolume,
     /// The new names of the volumes that had its name. They keep their data.
     pub renamed: Vec<String>,
+}
+
+impl VolumeCopy {
+    /// The state, for people.
+    pub fn state_name(&self) -> &'static str {
+        if self.standby { "standby" } else { self.state.name() }
+    }
 }
 
 impl CopyState {

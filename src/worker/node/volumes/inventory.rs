@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Context;
+use super::standby::copies as standby_copies;
 use pannier_files::removal::protected_in;
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_copy::VolumeCopy;
@@ -72,12 +73,13 @@ fn follow(context: &Context, work: &VolumeWork, orders: &CopyWork) -> Result<(),
     }
     let mut result: Result<(), Box<dyn Error>> =
         store.volumes().into_iter().try_for_each(|id| store.finish_removal(id)).map_err(Into::into);
+    result = standby_copies::record(context, work).map_err(Into::into).and(result);
     for (key, generation) in &orders.replaced {
         result = records.mark_replaced(*key, *generation).map_err(Into::into).and(result);
     }
     for (id, number) in &orders.to_retire {
         result = store.retire(*id, *number, Timestamp::now()).map_err(Into::into).and(result);
-        result = store.discard_received(*id, Some(*number)).map_err(Into::into).and(result);
+        result = standby_copies::retire_discarded(context, work, (*id, *number)).map_err(Into::into).and(result);
     }
     for retired in store.retired().iter().filter(|retired| orders.to_remove.iter().any(|path| retired.path == Path::new(&**path))) {
         result = store.remove_retired(retired).map_err(Into::into).and(result);
@@ -94,20 +96,20 @@ fn list(context: &Context, work: &VolumeWork, listed: &[VolumeCopy]) -> Vec<Volu
     let complete = store.volumes().into_iter().flat_map(|id| store.copies(id).into_iter().map(move |number| (id, number)));
     let complete = complete.map(|(id, number)| (id, number, store.path(id, number), None));
     let retired = store.retired().into_iter().map(|retired| (retired.volume, retired.copy, retired.path, Some(retired.retired_at)));
-    let received = store.received().into_iter().map(|copy| (copy.volume, copy.number, store.received_path(copy.volume), None));
     let mut copies = Vec::new();
-    for (volume, number, path, retired_at) in complete.chain(retired).chain(received) {
-        // An unused copy that is registered belongs to that other volume.
-        if work.volume(volume).is_some_and(|row| row.copy == number) || protected_in(&path).is_none() {
-            copies.push(VolumeCopy {
-                volume,
-                number,
-                path: path.to_string_lossy().into(),
-                retired_at,
-                record: records.get((volume, number)),
-            });
-        }
+    for (volume, number, path, retired_at) in complete.chain(retired) {
+        let record = records.get((volume, number));
+        copies.push(VolumeCopy { volume, number, path: path.to_string_lossy().into(), retired_at, record });
     }
+    for copy in store.received() {
+        let path = store.received_path(copy.volume).to_string_lossy().into();
+        let record = standby_copies::reported_record(context, work, &copy);
+        copies.push(VolumeCopy { volume: copy.volume, number: copy.number, path, retired_at: None, record });
+    }
+    // An unused copy that is registered belongs to that other volume.
+    copies.retain(|copy| {
+        work.volume(copy.volume).is_some_and(|row| row.copy == copy.number) || protected_in(Path::new(&*copy.path)).is_none()
+    });
     if store.check_disk().is_err() {
         copies = listed.iter().filter(|copy| copy.recorded().is_none_or(|volume| *volume.plugin == *MKDIR_PLUGIN)).cloned().collect();
     }

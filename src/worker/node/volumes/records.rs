@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::NodeConfig;
 use pannier_codec::Persisted;
-use pannier_model::volume::MKDIR_PLUGIN;
+use pannier_model::volume::{MKDIR_PLUGIN, VolumeStatus};
 use pannier_model::volume_copy::{CopyKey, CopyRecord, VolumeCopy};
 use pannier_model::{Volume, VolumeId};
 use pannier_util::atomic_file::{self, Durability, Mode};
@@ -46,7 +46,7 @@ impl Records {
     /// The records of the volumes that are registered, or made by external plugins.
     pub fn external(&self) -> Vec<CopyRecord> {
         let files = fs::read_dir(&self.external).into_iter().flatten().flatten().map(|entry| entry.path());
-        files.filter_map(|file| read(&file).filter(|record| self.file(&record.volume) == file)).collect()
+        files.filter_map(|file| read(&file).filter(|record| self.file(&record.volume, record.volume.copy) == file)).collect()
     }
 
     /// Whether the records contradict the row. The servers find the same, but only after this node's report.
@@ -71,8 +71,22 @@ impl Records {
         let volume = Arc::new(Volume { adopted_generation, operation: None, is_held: false, ..volume.clone() });
         let same_generation = before.as_ref().filter(|before| before.volume.generation() == volume.generation());
         let seen_at = seen_at.max(same_generation.map_or(0, |before| before.seen_at));
-        let record = CopyRecord { volume, seen_at, replaced_by: before.as_ref().map_or(0, |before| before.replaced_by) };
-        if before.as_ref() == Some(&record) { Ok(()) } else { self.write(record) }
+        let record = CopyRecord { volume, seen_at, replaced_by: before.as_ref().map_or(0, |before| before.replaced_by), copied_at: None };
+        if before.as_ref() == Some(&record) { Ok(()) } else { self.write(record.volume.copy, record) }
+    }
+
+    /// Writes the record of a standby's copy, unless a complete or retired copy has this number.
+    pub fn put_received(&self, number: u32, mut record: CopyRecord) -> io::Result<()> {
+        let _writing = lock(&self.writing);
+        let key = (record.volume.id, number);
+        // An adoption takes the volume's path from the record.
+        let path = self.store.image(record.volume.id).directory.join(number.to_string());
+        let status = VolumeStatus::Ready { path: path.to_string_lossy().into(), size: record.volume.size() };
+        record.volume = Arc::new(Volume { status, operation: None, is_held: false, conflict: None, ..Volume::clone(&record.volume) });
+        if self.get(key).as_ref() == Some(&record) || self.keys_of(record.volume.id).contains(&key) {
+            return Ok(());
+        }
+        self.write(number, record)
     }
 
     /// Marks the copies whose records are older than this node has reported them. Each start of the agent renews a record, so they are on
@@ -93,7 +107,7 @@ impl Records {
     pub fn mark_replaced(&self, key: CopyKey, replaced_by: u32) -> io::Result<()> {
         let _writing = lock(&self.writing);
         let outdated = self.get(key).filter(|record| record.replaced_by < replaced_by);
-        outdated.map_or(Ok(()), |record| self.write(CopyRecord { replaced_by, ..record }))
+        outdated.map_or(Ok(()), |record| self.write(key.1, CopyRecord { replaced_by, ..record }))
     }
 
     /// A record of a built-in volume that is left behind does no harm: only copies that exist are reported.
@@ -111,13 +125,13 @@ impl Records {
         [&self.store.records(), &self.external].map(|directory| directory.join(format!("{id}.{number}")))
     }
 
-    fn file(&self, volume: &Volume) -> PathBuf {
-        let [built_in, external] = self.files((volume.id, volume.copy));
+    fn file(&self, volume: &Volume, number: u32) -> PathBuf {
+        let [built_in, external] = self.files((volume.id, number));
         if *volume.plugin == *MKDIR_PLUGIN { built_in } else { external }
     }
 
-    fn write(&self, record: CopyRecord) -> io::Result<()> {
-        let file = self.file(&record.volume);
+    fn write(&self, number: u32, record: CopyRecord) -> io::Result<()> {
+        let file = self.file(&record.volume, number);
         if let Some(directory) = file.parent().filter(|directory| !directory.exists()) {
             fs::create_dir(directory)?;
             File::open(directory.join(".."))?.sync_all()?;

@@ -131,7 +131,8 @@ fn check_movable(state: &State, volume: &Volume) -> Result<(), String> {
     } else if !matches!(volume.status, VolumeStatus::Ready { .. }) {
         format!("it is {}; see `pannier volume status`", volume.status.name())
     } else if state.node(volume.node).is_none_or(|node| node.status != NodeStatus::Ready) {
-        "its node is not ready; wait for it, or restore a backup on another node".to_owned()
+        let way_out = state.fallback(volume).map_or_else(|| "restore a backup on another node".to_owned(), |fallback| fallback.advice());
+        format!("its node is not ready; wait for it, or {way_out}")
     } else {
         return Ok(());
     })

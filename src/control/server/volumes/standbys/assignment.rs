@@ -133,6 +133,12 @@ fn unsuitable(state: &State, volumes: &[&Arc<Volume>]) -> Option<String> {
     foreign.or_else(|| Some(format!("its node {} cannot make snapshots: {}", node.name, btrfs_problem(node)?)))
 }
 
+/// Whether the node has another copy with the standby's number. A restored state may name a standby whose copy was retired since.
+fn is_number_taken(state: &State, volumes: &[&Arc<Volume>], standby: &StandbyNode) -> bool {
+    let mut copies = volumes.iter().flat_map(|volume| state.copies_of_volume(volume.id));
+    copies.any(|listed| listed.list.node == standby.node && listed.copy.number == standby.number && !listed.copy.is_received())
+}
+
 /// Adds and replaces standbys. Returns why there are too few, or why one could not run the jobs.
 pub(super) fn choose_nodes(
     state: &State,
@@ -143,6 +149,7 @@ pub(super) fn choose_nodes(
 ) -> Option<String> {
     let (wanted, primary) = (standby.policy.copies as usize, state.node(volumes[0].node)?);
     standby.nodes.retain(|own| state.node(own.node).is_some() && volumes.iter().all(|volume| volume.copy != own.number));
+    standby.nodes.retain(|own| !is_number_taken(state, volumes, own));
     standby.nodes.truncate(wanted);
     if wanted == 0 || unsuitable(state, volumes).is_some() {
         return None;
@@ -287,7 +294,8 @@ pub(super) fn problem(
     standby.nodes.iter().find_map(of_node).or(shortage).map(Text::from)
 }
 
-/// Gives up the copies of former standbys, once their volume works without them and their successors have a copy.
+/// Retires the copies of former standbys, once their volume works without them and their successors have a copy. A copy without a
+/// record stays: its node may run an older release, which would delete it at once.
 pub(super) fn discards(state: &State) -> Vec<Command> {
     let is_replaced = |volume: &Volume| {
         volume.standby.as_ref().is_none_or(|standby| standby.policy.copies == 0)
@@ -296,9 +304,11 @@ pub(super) fn discards(state: &State) -> Vec<Command> {
     let is_needless = |listed: &ListedCopy<'_>| {
         let volume = state
             .volume(listed.copy.volume)
-            .filter(|_| listed.copy.is_received() && !listed.is_discarded())
+            .filter(|_| listed.copy.is_received() && listed.copy.record.is_some() && !listed.is_discarded())
             .filter(|volume| is_replaced(volume));
-        volume.is_some_and(|volume| !state.is_standby_copy(*listed) && !listed.is_named_by(volume) && is_settled(state, &[volume]))
+        volume.is_some_and(|volume| {
+            volume.standby_on(listed.list.node).is_none() && !listed.is_named_by(volume) && is_settled(state, &[volume])
+        })
     };
     let of_node = |list: &Arc<NodeCopies>| {
         let needless: Vec<_> = ListedCopy::all_of(list).filter(is_needless).map(|listed| listed.copy.key()).collect();

@@ -85,6 +85,6 @@ fn clean(store: &Store, work: Option<&VolumeWork>, id: VolumeId) -> Result<(), V
     if is_standby {
         return Ok(());
     }
-    store.discard_received(id, None)?;
+    store.discard_incomplete_snapshots(id)?;
     if new_copies(work, id).is_empty() { image.remove_if_empty() } else { Ok(()) }
 }

@@ -2,12 +2,14 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `copies` | records and retires the copies that this node has received |
 //! | `images` | enlarges the Btrfs images, and removes what is no longer needed |
 //! | `leases` | renews the leases of this node's volumes |
 //! | `peers` | exchanges renewals with other nodes, without the servers |
 //! | `primary` | makes snapshots, and sends them |
 //! | `receiver` | pulls the snapshots of other nodes' volumes |
 
+pub(super) mod copies;
 pub(super) mod images;
 pub(super) mod leases;
 pub(super) mod peers;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::super::{Context, Known, WorkReceiver, on_disk};
+use super::copies::{record, retire_superseded};
 use super::primary::is_snapshot_name;
 use super::{StandbyError, peers, report, set_of};
 use crate::transfer::{DataStream, STALL_TIMEOUT};
@@ -172,6 +173,13 @@ impl Receiver {
         if offered != *volumes || !volumes.iter().all(|(id, _)| peers::grant(&context.shared, *primary, *id, number)) {
             return Err(StandbyError::NotYet("the two nodes do not have the same state yet"));
         }
+        let work = context.shared.volumes.work.borrow().clone().unwrap_or_default();
+        let retiring = {
+            let context = Arc::clone(&context);
+            let work = Arc::clone(&work);
+            on_disk(move || retire_superseded(&context, &work, &offered, number))
+        };
+        retiring.await.map_err(StandbyError::failed)?;
         let mut copies = Vec::new();
         for snapshot in offer.snapshots {
             let (store, volume) = (context.store.clone(), snapshot.volume);
@@ -186,11 +194,21 @@ impl Receiver {
             }
             copies.push(ReceivedCopy { volume, number, generation: snapshot.generation, snapshot: snapshot.name, taken_at });
         }
-        let (store, volumes) = (context.store.clone(), generations(&copies));
-        on_disk(move || store.commit_received(&copies)).await.map_err(StandbyError::failed)?;
+        let volumes = generations(&copies);
+        let is_first = self.status.borrow().0.volumes != volumes;
+        let own = Arc::clone(&context);
+        let committing = on_disk(move || {
+            own.store.commit_received(&copies)?;
+            if is_first {
+                // The inventory repeats this after a failure, and keeps the records up to date.
+                record(&own, &work).or_log();
+            }
+            Ok(())
+        });
+        committing.await.map_err(StandbyError::failed)?;
         self.needs_everything = false;
         self.status.send_modify(|(status, at)| {
-            if status.volumes != volumes {
+            if is_first {
                 context.shared.volumes.copies_changed.notify_one();
             }
             (status.volumes, status.age, status.failure, *at) = (volumes, Duration::ZERO, None, began);

@@ -1,0 +1,79 @@
+//! What the copies of current and former standbys offer when a volume's own copy cannot be used.
+
+use crate::State;
+use crate::explanation::namespace_flag;
+use crate::volume_copies::ListedCopy;
+use pannier_model::{NodeStatus, Volume};
+use pannier_util::clock::Timestamp;
+
+/// A standby's copy that goes before the volume's backups.
+pub struct Fallback<'a> {
+    pub listed: ListedCopy<'a>,
+    /// The command that uses the copy. `None` while its node is away.
+    pub command: Option<String>,
+}
+
+impl Fallback<'_> {
+    /// Such as `the standby copy on n2`.
+    pub fn description(&self) -> String {
+        let node = &self.listed.list.node_name;
+        match self.listed.copy.copied_at() {
+            Some(time) => format!("the standby copy of {} on {node}", Timestamp(time.seconds() * 1_000_000_000).rfc3339()),
+            None => format!("the standby copy on {node}"),
+        }
+    }
+
+    /// The way out, as an instruction.
+    pub fn advice(&self) -> String {
+        match &self.command {
+            Some(command) => format!("use {}, without what was written after it: `{command}`", self.description()),
+            None => format!("bring {} back, to use {}", self.listed.list.node_name, self.description()),
+        }
+    }
+}
+
+impl State {
+    /// Whether a current standby has this copy of the data in use. A node of an older release reports no generation.
+    pub fn is_standby_copy(&self, listed: ListedCopy<'_>) -> bool {
+        let ListedCopy { list, copy } = listed;
+        let Some(volume) = self.volume(copy.volume) else { return false };
+        let is_assigned = volume.standby_on(list.node).is_some_and(|standby| standby.number == copy.number);
+        copy.is_received() && is_assigned && copy.recorded().is_none_or(|original| original.generation() == volume.generation())
+    }
+
+    /// Whether the copy comes into use by a failover, and not by an adoption. No failover starts during a conflict.
+    pub fn needs_failover(&self, listed: ListedCopy<'_>) -> bool {
+        self.is_standby_copy(listed) && self.volume(listed.copy.volume).is_some_and(|volume| self.volume_conflict(volume).is_none())
+    }
+
+    /// The newest copy of a current or former standby, unless a backup is known to be newer. A copy on a ready node goes first.
+    pub fn fallback(&self, volume: &Volume) -> Option<Fallback<'_>> {
+        if volume.is_deleted() {
+            return None;
+        }
+        let backup_time = self.restore_command(volume).map(|(_, time)| time);
+        let is_candidate = |listed: &ListedCopy<'_>| {
+            let exists = self.node(listed.list.node).is_some() && !listed.list.expired.contains(&listed.copy.path);
+            let is_newer = match listed.copy.copied_at() {
+                Some(copied_at) => Some(copied_at) > backup_time,
+                None => self.is_standby_copy(*listed),
+            };
+            exists && is_newer && !listed.is_named_by(volume)
+        };
+        let is_ready = |listed: &ListedCopy<'_>| self.node(listed.list.node).is_some_and(|node| node.status == NodeStatus::Ready);
+        let candidates = self.copies_of_volume(volume.id).filter(is_candidate);
+        let listed = candidates.max_by_key(|listed| (is_ready(listed), self.is_standby_copy(*listed), listed.copy.recency()))?;
+        let command = if self.needs_failover(listed) {
+            format!("pannier volume failover -force{} {}", namespace_flag(&volume.namespace), self.volume_argument(volume))
+        } else {
+            listed.command("adopt")
+        };
+        Some(Fallback { listed, command: is_ready(&listed).then_some(command) })
+    }
+
+    /// The command that brings a volume back without its node, with the newest data within reach.
+    pub fn recovery_command(&self, volume: &Volume) -> Option<String> {
+        let from_standby = self.fallback(volume).and_then(|fallback| fallback.command);
+        from_standby.or_else(|| Some(self.restore_command(volume)?.0))
+    }
+}
