@@ -56,7 +56,8 @@ pub fn start(
     let api = pannier_api::router(context.clone());
     let protection = protection(config, &backend);
     let guard = connection_guard(parts, config, &backend, protection);
-    let forwarder = Arc::new(Forwarder { api, local_node: parts.node_id(), role, auditor: Arc::clone(&auditor) });
+    let forwarder =
+        Arc::new(Forwarder { api, local_node: parts.node_id(), role, auditor: Arc::clone(&auditor), repetitions: Arc::default() });
     if !protection.is_standalone() {
         parts.connect_node(Arc::clone(&forwarder) as _);
     }

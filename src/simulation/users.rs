@@ -16,8 +16,10 @@ use pannier_model::policy::{DelayFunction, ReschedulePolicy, UpdateStrategy};
 use pannier_model::{ConfigValue, Job, JobKey, JobType, NodeId, fixtures};
 use pannier_raft::Consistency;
 use pannier_rpc::{Channel, RpcError};
+use pannier_server::request_claims::{Claim, ClaimError};
 use pannier_server::{Drain, DrainNode, RegisterJob, ScaleJob, Server, ServerError, request_id};
 use pannier_state::State;
+use pannier_state::request_records::Fingerprint;
 use pannier_util::sync::lock;
 
 /// The path at which a server takes orders. A real server has the HTTP API instead.
@@ -308,7 +310,9 @@ pub async fn execute(server: Arc<Server>, Request { id, operation }: Request) ->
     if !matches!(operation, Operation::Read { .. }) && !server.raft().holds_lease().await {
         return Ok(Outcome::TryAgain("it does not lead".to_owned()));
     }
-    let done = request_id::scope(id, async {
+    // Half of the writes have the id of a client, and the others that of an agent.
+    let is_recorded = id % 2 == 0 && !matches!(operation, Operation::Read { .. });
+    let work = Box::pin(async {
         match operation {
             Operation::Register(job) => {
                 let request = RegisterJob {
@@ -349,9 +353,25 @@ pub async fn execute(server: Arc<Server>, Request { id, operation }: Request) ->
             }
         }
     });
-    Ok(match done.await {
+    let done = if is_recorded { with_record(&server, id, work).await } else { request_id::scope(id, work).await };
+    Ok(match done {
         Ok(outcome) => outcome,
         Err(error @ (ServerError::NoLeader | ServerError::Internal(_))) => Outcome::TryAgain(error.to_string()),
         Err(error) => Outcome::Refused(error.to_string()),
     })
+}
+
+/// Carries out a write as the API does if the client has chosen its id.
+async fn with_record(server: &Server, id: u128, work: impl Future<Output = Result<Outcome, ServerError>>) -> Result<Outcome, ServerError> {
+    let attempt = match server.claim_request(Fingerprint { key: id, digest: id }).await {
+        Ok(Claim::Open(attempt)) => attempt,
+        Ok(Claim::Answered(index)) => return Ok(Outcome::Done { index: u64::from_le_bytes(index.try_into().expect("an index")) }),
+        Err(ClaimError::Server(error)) => return Err(error),
+        Err(refusal) => panic!("a true repetition was refused: {refusal}"),
+    };
+    let outcome = request_id::scope(attempt.id, work).await?;
+    if let Outcome::Done { index } = outcome {
+        server.record_response(attempt, index.to_le_bytes().to_vec()).await?;
+    }
+    Ok(outcome)
 }

@@ -163,7 +163,7 @@ pub const SERVER: &str = "server {\n  enabled = true\n}\n";
 pub const PROXIED: &str = "x-forwarded-for: 192.0.2.7\r\n";
 
 /// An agent rejects an authorized request for another region before its handler runs, so no request changes anything.
-const OTHER_REGION: &str = "?region=elsewhere";
+pub const OTHER_REGION: &str = "?region=elsewhere";
 
 /// Method, template and level of each route.
 fn routes() -> impl Iterator<Item = (&'static str, &'static str, Needs)> {
@@ -179,7 +179,7 @@ fn pages() -> impl Iterator<Item = (&'static str, Needs)> {
     PAGES.iter().flat_map(|(needs, paths)| paths.iter().map(|path| (*path, *needs)))
 }
 
-fn example(template: &str) -> String {
+pub fn example(template: &str) -> String {
     template.split('/').map(|segment| if segment.starts_with('{') { "x" } else { segment }).collect::<Vec<_>>().join("/")
 }
 

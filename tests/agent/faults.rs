@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use pannier_kit::sleepers::{running_sleeps, sleeper};
 use pannier_kit::{TestAgent, is_root, signal};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// The number of rounds in the kill test. Each kills the agent at another moment during the submissions.
 const ROUNDS: usize = 20;
@@ -75,43 +75,6 @@ fn killed_during_submissions_every_acknowledged_job_runs_exactly_once() {
         }
         agent.wait("every job to end", || running_sleeps(&prefix).is_empty());
     }
-}
-
-/// A client that receives no response sends its request again with the same id.
-#[test]
-fn a_request_sent_twice_is_carried_out_once() {
-    let agent = TestAgent::start();
-    let send = |name: &str| {
-        let response =
-            agent.try_request_with(&format!("x-pannier-request-id: {name}\r\n"), "PUT", "/v1/jobs", &sleeper("twice", 0).to_string());
-        let (status, text) = response.expect("an answer");
-        assert_eq!(status, 200, "{text}");
-        serde_json::from_str::<Value>(&text).expect("JSON")
-    };
-    let first = send("one");
-    assert_eq!(send("one"), first);
-    assert_ne!(send("two")["EvalID"], first["EvalID"]);
-    assert_eq!(agent.get("/v1/job/twice/evaluations").as_array().expect("a list").len(), 2);
-}
-
-/// The write of a job's own variable takes two entries of the log, and the leader may change between them.
-#[test]
-fn a_write_sent_again_is_carried_out_if_only_the_former_items_were_recorded() {
-    let agent = TestAgent::start();
-    let path = "/v1/var/nomad/jobs/shop/g";
-    let items = |password: &str| json!({"Items": {"PASSWORD": password}});
-    let mut job = sleeper("shop", 0);
-    let mark = agent.put(path, &items("first"))["ModifyIndex"].to_string();
-    job["Job"]["TaskGroups"][0]["Tasks"][0]["Meta"] = json!({"compose_variables": mark});
-    agent.put("/v1/jobs", &job);
-    agent.put(path, &items("second"));
-    // A write of the present items ends after the first entry, like an attempt that is interrupted.
-    for password in ["second", "third"] {
-        let response = agent.try_request_with("x-pannier-request-id: one\r\n", "PUT", path, &items(password).to_string());
-        let (status, text) = response.expect("an answer");
-        assert_eq!(status, 200, "{text}");
-    }
-    assert_eq!(agent.get(path)["Items"]["PASSWORD"], "third");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::objects::AnyWrite;
+use super::request_records::RequestRecord;
 use super::tables::Submission;
 use pannier_codec::Persisted;
 use pannier_model::actor::Actor;
@@ -310,6 +311,14 @@ pub enum Command {
         node: NodeId,
         hold: Option<Box<pannier_model::fleet::Hold>>,
         evaluations: Vec<Evaluation>,
+    },
+    /// Adds or replaces the record of a request.
+    RecordRequest {
+        record: Arc<RequestRecord>,
+    },
+    /// Removes the record of a request that has failed without an effect.
+    ForgetRequest {
+        key: u128,
     },
 }
 

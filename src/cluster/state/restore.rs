@@ -58,10 +58,16 @@ impl State {
         staged.parts.iter().any(|part| !part.is_empty()).then_some((staged.restore, staged.parts.len()))
     }
 
-    /// The state without what only belongs to the running cluster: authorities, tokens and members, and an unfinished restore.
+    /// The state without what only belongs to the running cluster: authorities, tokens, members, responses, and an unfinished restore.
     pub fn without_cluster_data(&self) -> Self {
         let objects = self.objects.with_cluster_data_of(&Default::default());
-        Self { objects, security: Default::default(), staged_restore: Default::default(), ..self.clone() }
+        Self {
+            objects,
+            security: Default::default(),
+            staged_restore: Default::default(),
+            request_records: Default::default(),
+            ..self.clone()
+        }
     }
 
     /// What a backup contains. A restore ignores the members of the network, but the recovery of a lost cluster reads them.

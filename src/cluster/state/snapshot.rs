@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::objects::{AnyObject, Listed as _};
+use super::request_records::RequestRecord;
 use super::snapshot_allocations;
 use super::tables::{State, Submission};
 use pannier_codec::{CodecError, FIRST_LEVEL, LEVEL, Persisted};
@@ -81,6 +82,7 @@ pub(super) enum Row {
     Step(JobKey, u32, Arc<Step>),
     /// The parent, its limit, and the `create_index` and key of a run that waits.
     QueuedRun(JobKey, u32, u64, JobKey),
+    RequestRecord(u64, Arc<RequestRecord>),
 }
 
 impl Persisted for Row {
@@ -127,6 +129,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         staged_restore,
         security,
         requests_by_index,
+        request_records,
         workflows,
         // Derived: `insert` computes these from the rows.
         children: _,
@@ -165,6 +168,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         .map(|row| Row::Evaluation(Arc::clone(row)))
         .chain(deployments.values().map(|row| Row::Deployment(Arc::clone(row))))
         .chain(requests_by_index.iter().map(|(index, id)| Row::Request(*index, *id)))
+        .chain(request_records.iter().map(|(index, record)| Row::RequestRecord(index, Arc::clone(record))))
         .chain(collections.iter().map(|(node, index)| Row::Collection(*node, *index)))
         .chain(launches.iter().map(|(key, settled)| Row::Launch(key.clone(), *settled)))
         .chain(dispatches.iter().map(|((parent, token), child)| Row::Dispatch(parent.clone(), token.clone(), child.clone())))
@@ -322,6 +326,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, unindexed: &mut Vec<
             state.requests.insert(id, index);
             state.requests_by_index.insert((index, id));
         }
+        Row::RequestRecord(index, record) => state.request_records.insert(index, record),
         Row::Collection(node, index) => {
             state.collections.insert(node, index);
         }

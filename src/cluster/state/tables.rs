@@ -11,6 +11,7 @@ use super::ingress::Routes;
 use super::namespace_usage::NamespaceUsage;
 use super::objects::{Objects, Table};
 use super::ranges::CreationOrder;
+use super::request_records::RequestRecords;
 use super::restore::StagedRestore;
 use super::services::Services;
 use super::summary::ChildCounts;
@@ -102,6 +103,7 @@ pub struct State {
     /// Index at which each of the newest client requests was applied, so that a retry is not applied twice.
     pub(super) requests: OrdMap<u128, u64>,
     pub(super) requests_by_index: OrdSet<(u64, u128)>,
+    pub(super) request_records: RequestRecords,
     pub(super) texts: TextInterner,
     pub(super) services: Services,
     pub(super) routes: Routes,
@@ -133,6 +135,10 @@ impl State {
     /// The index at which the request with this id was applied. Only the newest few thousand requests are known.
     pub fn applied_at(&self, request: u128) -> Option<u64> {
         self.requests.get(&request).copied()
+    }
+
+    pub fn request_records(&self) -> &RequestRecords {
+        &self.request_records
     }
 
     pub fn scheduler_config(&self) -> &SchedulerConfig {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Server, ServerError, request_id};
+use super::{Server, ServerError};
 use pannier_model::{EvalId, EvalStatus, Evaluation};
 use pannier_state::command::Collected;
 use pannier_state::{Command, State};
@@ -16,8 +16,12 @@ impl Server {
     pub async fn delete_evaluations(&self, ids: Vec<EvalId>) -> Result<u64, ServerError> {
         let state = self.store().load();
         // A repeated request continues where the first attempt was interrupted. Some of its evaluations no longer exist.
-        if request_id::first_proposal().and_then(|id| state.applied_at(id)).is_none() {
+        let is_repeated = self.written_before().is_some();
+        let remaining: Vec<EvalId> = ids.iter().copied().filter(|id| state.evaluation(*id).is_some()).collect();
+        if !is_repeated {
             check(&state, &ids)?;
+        } else if !remaining.is_empty() {
+            check(&state, &remaining)?;
         }
         let mut index = state.index();
         for ids in ids.chunks(BATCH_SIZE) {
@@ -30,11 +34,14 @@ impl Server {
                 modify_time: Timestamp::now(),
                 ..Evaluation::clone(row)
             };
-            // Proposed even if it is empty: a repeated request must make the same proposals in the same order.
-            let evaluations = open.map(canceled).collect();
-            self.propose(Command::UpsertEvaluations { evaluations }).await?;
-            let collected = Collected { evaluations: ids.to_vec(), ..Collected::default() };
-            index = self.propose(Command::CollectGarbage { collected }).await?.index;
+            let cancel = Command::UpsertEvaluations { evaluations: open.map(canceled).collect() };
+            let remove = Command::CollectGarbage { collected: Collected { evaluations: ids.to_vec(), ..Collected::default() } };
+            // A filter selects other evaluations in the next attempt. Their removal must not count as the one that was applied.
+            let is_left_over = is_repeated && ids.iter().any(|id| state.evaluation(*id).is_some());
+            for command in [cancel, remove] {
+                let reply = if is_left_over { self.propose_with_id(0, command).await? } else { self.propose(command).await? };
+                index = reply.index;
+            }
         }
         Ok(index)
     }

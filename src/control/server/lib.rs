@@ -35,7 +35,7 @@ mod operations;
 mod rebalance;
 pub mod recovery;
 mod repeated_request;
-pub mod request_id;
+pub mod request_claims;
 mod restart_turns;
 mod scheduling;
 mod security;
@@ -57,7 +57,7 @@ use tokio::task::JoinSet;
 use pannier_model::{Evaluation, NodeId, Text};
 use pannier_raft::Raft;
 use pannier_state::command::Request;
-use pannier_state::{Command, Reply, State, Store};
+use pannier_state::{Command, Rejection, Reply, State, Store};
 use pannier_tls::seal::SealKey;
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::Registry;
@@ -67,6 +67,7 @@ pub use acl::rights;
 pub use autopilot::{HealthReport, ServerHealth};
 pub use nodes::heartbeats;
 pub use nodes::link as node_link;
+pub use pannier_state::request_id;
 pub use snapshots::SavedState;
 pub use view::View;
 
@@ -124,6 +125,7 @@ pub struct Server {
     deletion_clock: deletion_clock::DeletionClock,
     reports: nodes::reports::Queue,
     restart_turns: restart_turns::RestartTurns,
+    running_requests: request_claims::KeyLocks,
     sessions: job_keys::Sessions,
     policy_floors: autoscaling::Floors,
     route_table: ingress::Publisher,
@@ -157,6 +159,7 @@ impl Server {
             deletion_clock: deletion_clock::DeletionClock::start(),
             reports,
             restart_turns: Default::default(),
+            running_requests: Default::default(),
             sessions: Default::default(),
             policy_floors: Default::default(),
             route_table: Default::default(),
@@ -201,7 +204,12 @@ impl Server {
 
     async fn propose(&self, command: Command) -> Result<Reply, ServerError> {
         // Id 0 means that the request is not deduplicated.
-        self.propose_with_id(request_id::next_proposal().unwrap_or_default(), command).await
+        let id = request_id::next_proposal().unwrap_or_default();
+        let outcome = self.propose_with_id(id, command).await;
+        if matches!(outcome, Err(ServerError::Rejected(Rejection::ObjectConflict { .. }))) {
+            request_id::reuse_proposal(id);
+        }
+        outcome
     }
 
     /// For a command that may be repeated, and that only some attempts of a request need. If it took one of the request's ids, the next

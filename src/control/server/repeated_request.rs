@@ -1,9 +1,8 @@
-//! Handles repeated requests: a client without a response sends its request again, perhaps to a new leader. The request must be carried out
-//! only once, and the repetition gets the response of the first attempt.
+//! Rebuilds the response of a request that was applied, but has no recorded response: its leader failed first, or an agent chose its id.
 //!
 //! A request is recognised by its id ([`super::request_id`]); a dispatch also by the token that its client chose.
 
-use super::{DeploymentChange, DispatchInput, Dispatched, NodeChange, Registered, Server, request_id};
+use super::{DeploymentChange, DispatchInput, Dispatched, NodeChange, Registered, Server, ServerError, request_id};
 use pannier_model::{DeploymentId, EvalId, JobKey};
 use pannier_state::State;
 
@@ -14,6 +13,11 @@ fn earlier(state: &State, job: &JobKey) -> Option<(u64, Option<EvalId>)> {
 }
 
 impl Server {
+    /// The index at which an attempt of the current request has made its first write.
+    pub fn written_before(&self) -> Option<u64> {
+        self.store().load().applied_at(request_id::first_proposal()?)
+    }
+
     /// The response of the first attempt to change a job.
     pub(super) fn registered_before(&self, key: &JobKey) -> Option<Registered> {
         let (index, eval_id) = earlier(&self.store().load(), key)?;
@@ -22,8 +26,7 @@ impl Server {
 
     /// The response of the first attempt to purge a node.
     pub(super) fn purged_before(&self) -> Option<NodeChange> {
-        let index = self.store().load().applied_at(request_id::first_proposal()?)?;
-        Some(NodeChange { eval_ids: Vec::new(), index })
+        Some(NodeChange { eval_ids: Vec::new(), index: self.written_before()? })
     }
 
     /// The response of an earlier dispatch with the same token.
@@ -33,13 +36,13 @@ impl Server {
         Some(Dispatched { job_id: child.key.id.clone(), job_create_index: child.create_index, eval_id: None, index: child.create_index })
     }
 
-    /// The child that the first attempt of this request started at `index`; `None` if this attempt started `child` itself.
-    pub(super) fn child_started_before(&self, parent: &JobKey, child: &JobKey, index: u64) -> Option<JobKey> {
+    /// The child that an attempt of this request has started at `index`. It may have ended and been collected.
+    pub(super) fn child_started_at(&self, parent: &JobKey, index: u64) -> Result<JobKey, ServerError> {
         let state = self.store().load();
-        if state.job(child).is_some() {
-            return None;
-        }
-        state.children(parent).find(|job| job.create_index == index).map(|job| job.key.clone())
+        let present = state.children(parent).find(|job| job.create_index == index).map(|job| &job.key);
+        let collected = || state.job_results().find(|result| result.create_index == index).map(|result| &result.key);
+        let child = present.or_else(collected).filter(|child| child.namespace == parent.namespace);
+        child.cloned().ok_or(ServerError::NotFound("the run was started, and has been removed since".into()))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use axum::http::{Method, Request, Uri};
 
+use crate::audit::Sensitivity;
 use crate::handles::ServerError;
 use crate::node_requests::unknown_allocation;
 use crate::owned_row::OwnedRow;
@@ -168,6 +169,28 @@ impl Target {
     /// Whether this is the webhook of a source, which checks a secret of its own.
     pub fn is_webhook(&self) -> bool {
         self.route.is_some_and(|route| route.template == crate::sources::webhook::TEMPLATE)
+    }
+
+    /// For a batch of dispatches with an idempotency token: its job and that token.
+    pub fn batch_token(&self, uri: &Uri) -> Option<(&JobKey, String)> {
+        let Object::Job(job) = &self.object else { return None };
+        if !self.route?.template.ends_with("/dispatch/batch") {
+            return None;
+        }
+        let query = Query::parse(uri.query()).ok()?;
+        let token = query.get("idempotency_token").filter(|token| !token.is_empty())?;
+        Some((job, token.to_owned()))
+    }
+
+    /// Whether a repetition of the request gets the first response. The others are carried out each time: reads, streams, renewals of
+    /// locks, and requests that anybody may send, such as logins.
+    pub fn is_recorded_write(&self, uri: &Uri) -> bool {
+        let Some(route) = self.route else { return false };
+        Sensitivity::of(route, uri) == Some(Sensitivity::Change)
+            && route.verb != Verb::Get
+            && route.capability != Capability::Public
+            && matches!(route.transfer, Transfer::Message | Transfer::Archive)
+            && !route.template.ends_with("/plan")
     }
 
     /// Whether the route takes this query parameter.

@@ -32,6 +32,7 @@ mod local_view;
 mod log_settings;
 mod protection;
 mod remote_check;
+pub mod repetition;
 mod response;
 mod revocation;
 mod sources;

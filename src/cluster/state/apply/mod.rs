@@ -86,6 +86,11 @@ impl State {
         (outcome, Changes { index, changes })
     }
 
+    /// Whether [`Self::applied_at`] still knows every proposal after this index.
+    pub fn remembers_proposals_after(&self, index: u64) -> bool {
+        self.requests.len() < REMEMBERED_REQUESTS || self.requests_by_index.get_min().is_some_and(|(oldest, _)| *oldest <= index)
+    }
+
     fn remember(&mut self, id: u128, index: u64) {
         self.requests.insert(id, index);
         self.requests_by_index.insert((index, id));
@@ -116,6 +121,8 @@ impl Transaction<'_> {
         let mut dropped_placements = 0;
         match command {
             Command::Noop => {}
+            Command::RecordRequest { record } => self.state.request_records.put(self.index, Arc::clone(record)),
+            Command::ForgetRequest { key } => self.state.request_records.remove(*key),
             Command::RegisterJob { job, submission, enforce_index, evaluation, at } => {
                 self.check_dependencies(job)?;
                 let scaled = self.state.with_scaled_counts(job).map(Arc::new);

@@ -17,6 +17,9 @@ impl State {
         }
         let mut restored = snapshot::decode(&bytes).map_err(|error| Rejection::BadSnapshot(error.to_string().into()))?;
 
+        // A snapshot that is ahead comes from another cluster, and has none of this cluster's writes.
+        let common_index = if restored.index < index { restored.index } else { 0 };
+        restored.request_records = self.request_records.after_restore(common_index, restore);
         let index = index.max(restored.index + 1);
         restored.index = index;
         restored.index_offset = index - log_index;

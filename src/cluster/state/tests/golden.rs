@@ -2,6 +2,7 @@
 //! `tests/golden/`. A change that alters them needs a new version of [`Request`] or of a snapshot's rows and a migration, not new files.
 
 use crate::command::{Child, Collected, Command, Request};
+use crate::request_records::{Fingerprint, RequestRecord};
 use crate::{State, snapshot};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::autopilot::AutopilotConfig;
@@ -249,6 +250,13 @@ fn samples() -> Vec<(&'static str, Command)> {
                 evaluations: none(),
             },
         ),
+        (
+            "record-request",
+            Command::RecordRequest {
+                record: Arc::new(RequestRecord { fingerprint: Fingerprint { key: 1, digest: 2 }, id: 3, at, response: Some(vec![4]) }),
+            },
+        ),
+        ("forget-request", Command::ForgetRequest { key: 1 }),
     ]
 }
 
@@ -285,6 +293,8 @@ fn snapshots_keep_their_bytes() {
         "reencrypt-release",
         "set-image-tag",
         "set-node-hold",
+        "record-request",
+        "forget-request",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];
     let apply = |state: &mut State, command| {

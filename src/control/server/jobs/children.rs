@@ -33,10 +33,13 @@ impl Server {
         let child = seconds.map(|at| scheduled(&parent, at, now)).find(|child| state.job(&child.job.key).is_none());
         let mut child = child.ok_or_else(|| ServerError::Internal("no id is free".to_owned()))?;
         Arc::make_mut(&mut child.job).submitter = submitter;
-        let (child_key, eval_id) = (child.job.key.clone(), child.evaluation.id);
+        let child_key = child.job.key.clone();
+        let mut eval_id = child.evaluation.id;
         let command = Command::StartChild { parent: key.clone(), idempotency_token: None, child: Box::new(child), at: now };
         let index = self.propose(command).await?.index;
-        let eval_id = self.child_started_before(&key, &child_key, index).map_or(eval_id, |first| request_id::evaluation_of(&first));
+        if self.store().load().job(&child_key).is_none() {
+            eval_id = request_id::evaluation_of(&self.child_started_at(&key, index)?);
+        }
         Ok(Registered { eval_id: Some(eval_id), index, job_modify_index: index })
     }
 
@@ -44,6 +47,9 @@ impl Server {
     pub async fn dispatch_job(&self, key: JobKey, mut request: DispatchInput) -> Result<Dispatched, ServerError> {
         request.submitter = self.storable(request.submitter.take()).await;
         let now = Timestamp::now();
+        if let Some(index) = self.written_before() {
+            return self.dispatched_at(&key, &request, index);
+        }
         check_registration(&self.store().load())?;
         let parent = self.existing_job(&key)?;
         check(&parent, &request).map_err(|problem| ServerError::Invalid(vec![problem]))?;
@@ -52,7 +58,9 @@ impl Server {
             return Ok(known);
         }
         let child = dispatched(&parent, &request, now, random_u128() as u32);
-        let (mut child_key, mut eval_id) = (child.job.key.clone(), child.evaluation.id);
+        let child_key = child.job.key.clone();
+        // A child that is itself periodic has no evaluation yet; its schedule launches it.
+        let eval_id = parent.periodic.is_none().then_some(child.evaluation.id);
         let command = Command::StartChild {
             parent: key.clone(),
             idempotency_token: request.idempotency_token.clone(),
@@ -60,16 +68,22 @@ impl Server {
             at: now,
         };
         let index = self.propose(command).await?.index;
-        // A concurrent request with the same token may have started its child first.
-        if let Some(known) = self.dispatched_before(&key, &request).filter(|known| known.job_id != child_key.id) {
-            return Ok(known);
+        if self.store().load().job(&child_key).is_none() {
+            return self.dispatched_at(&key, &request, index);
         }
-        if let Some(first) = self.child_started_before(&key, &child_key, index) {
-            (eval_id, child_key) = (request_id::evaluation_of(&first), first);
-        }
-        // A child that is itself periodic has no evaluation yet; its schedule launches it.
-        let eval_id = parent.periodic.is_none().then_some(eval_id);
         Ok(Dispatched { job_id: child_key.id, job_create_index: index, eval_id, index })
+    }
+
+    /// The response of a dispatch whose child was started by another attempt, or by a concurrent request with the same token.
+    fn dispatched_at(&self, parent: &JobKey, request: &DispatchInput, index: u64) -> Result<Dispatched, ServerError> {
+        let child = match self.dispatched_before(parent, request) {
+            Some(known) if known.index != index => return Ok(known),
+            Some(known) => JobKey { namespace: parent.namespace.clone(), id: known.job_id },
+            None => self.child_started_at(parent, index)?,
+        };
+        let is_periodic = self.store().load().job(&child).is_some_and(|job| job.periodic.is_some());
+        let eval_id = (!is_periodic).then(|| request_id::evaluation_of(&child));
+        Ok(Dispatched { job_id: child.id, job_create_index: index, eval_id, index })
     }
 }
 

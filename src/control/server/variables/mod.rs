@@ -9,8 +9,10 @@ use std::time::Duration;
 use super::{Server, ServerError, request_id};
 use crate::variables::root_keys::internal;
 use pannier_model::registry_login::RegistryLogin;
-use pannier_model::variable::{Items, SealedItems, Variable, VariableChange, VariableKey, VariableRequest, check_items, check_path};
-use pannier_state::{Command, State};
+use pannier_model::variable::{
+    Items, LockId, SealedItems, Variable, VariableChange, VariableKey, VariableRequest, check_items, check_path,
+};
+use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;
 
 /// How long a write waits for the first key of a new cluster.
@@ -84,11 +86,18 @@ impl Server {
                     check_items(&items).map_err(invalid)?;
                     Some(self.sealed(&key, &items).await?)
                 };
-                VariableChange::Lock { id: id.unwrap_or_else(request_id::lock), ttl, delay, items, empty }
+                VariableChange::Lock { id: id.unwrap_or_else(|| LockId::new(request_id::new_object())), ttl, delay, items, empty }
             }
             VariableRequest::Renew(id) => VariableChange::Renew(id),
             VariableRequest::Release(id) => VariableChange::Release(id),
         };
+        // An earlier attempt may have acquired a lock that another client holds by now.
+        if let VariableChange::Lock { id, .. } = &change
+            && self.written_before().is_some()
+            && self.store().load().variable(&key.namespace, &key.path).and_then(|row| row.lock.as_ref()).is_none_or(|lock| lock.id != *id)
+        {
+            return Err(Rejection::VariableConflict.into());
+        }
         Ok(self.propose(Command::ChangeVariable { key, change: Box::new(change), at: Timestamp::now() }).await?.index)
     }
 

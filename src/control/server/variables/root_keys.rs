@@ -62,7 +62,7 @@ async fn prepare(server: &Server) -> Result<(), ServerError> {
 impl Server {
     async fn make_root_key(&self) -> Result<KeyId, ServerError> {
         let current = self.config.seal_keys.first().ok_or_else(no_seal_key)?;
-        let id = KeyId::new(random_u128());
+        let id = KeyId::new(request_id::new_object());
         self.add_root_key(seal(current, id, &SealKey::generate().map_err(internal)?, Timestamp::now())?).await?;
         info!(key = %id, "a new key encrypts variables from now on");
         Ok(id)

@@ -9,9 +9,9 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_model::alert::{AlertFilter, Silence};
 use pannier_state::objects::{AnyWrite, Write};
+use pannier_state::request_id;
 use pannier_state::{Command, Table};
 use pannier_util::clock::Timestamp;
-use pannier_util::random::random_u128;
 use pannier_wire::types::alert as api;
 use pannier_wire::types::alert::SilenceRequest;
 
@@ -41,7 +41,7 @@ pub async fn add(call: Call) -> HandlerResult {
     let active = state.objects::<Silence>().filter(|silence| silence.is_active(now));
     check_room(&active.map(|silence| only_namespace(&silence.filter)).collect::<Vec<_>>(), only_namespace(&filter))
         .map_err(ApiError::bad_request)?;
-    let (id, comment) = (format!("{:08x}", random_u128() as u32).into(), asked.comment.into());
+    let (id, comment) = (format!("{:08x}", request_id::new_object() as u32).into(), asked.comment.into());
     // A silence is needed most while servers are upgraded.
     let created_at = call.api.cluster.require_level(CREATION_TIME_LEVEL).await.is_ok().then_some(now);
     let silence = Silence { id, filter, until, created_at, comment, creator: call.submitter(), create_index: 0, modify_index: 0 };

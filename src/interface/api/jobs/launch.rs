@@ -1,5 +1,6 @@
 //! Requests that start children of parameterized and periodic jobs.
 
+use axum::http::StatusCode;
 use futures_util::future::join_all;
 
 use super::register::priority;
@@ -7,6 +8,7 @@ use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::{DispatchInput, DispatchJob, ForcePeriodicJob};
 use pannier_model::Text;
+use pannier_state::request_id;
 use pannier_wire::convert::optional_id;
 use pannier_wire::types::job::{
     DispatchOutcome, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse,
@@ -23,7 +25,8 @@ pub async fn dispatch(call: Call) -> HandlerResult {
     accept(&call, input_of(request)?).await
 }
 
-/// `PUT /v1/job/:id/dispatch/batch`. Some of the dispatches can fail while others succeed.
+/// `PUT /v1/job/:id/dispatch/batch`. Some of the dispatches can fail while others succeed. The idempotency token in the query takes
+/// the place of a request id, which the front has checked.
 pub async fn dispatch_batch(call: Call) -> HandlerResult {
     let JobDispatchBatchRequest { dispatches } = call.json_or_default()?;
     if dispatches.len() > MAX_DISPATCHES {
@@ -32,16 +35,14 @@ pub async fn dispatch_batch(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let submitter = call.submitter();
     let mut response = JobDispatchBatchResponse::default();
-    let mut rest = dispatches.into_iter().peekable();
+    let mut rest = (0..).zip(dispatches).peekable();
     while rest.peek().is_some() {
         // Concurrent dispatches share a write to the log.
-        let together = rest.by_ref().take(DISPATCH_CONCURRENCY).map(|request| async {
-            let dispatched = call
-                .api
-                .server
-                .submit(DispatchJob { key: key.clone(), input: DispatchInput { submitter: submitter.clone(), ..input_of(request)? } })
-                .await?;
-            Ok::<_, ApiError>(dispatched)
+        let together = rest.by_ref().take(DISPATCH_CONCURRENCY).map(|(position, request)| {
+            request_id::item(position, async {
+                let input = DispatchInput { submitter: submitter.clone(), ..input_of(request)? };
+                Ok::<_, ApiError>(call.api.server.submit(DispatchJob { key: key.clone(), input }).await?)
+            })
         });
         for outcome in join_all(together).await {
             let outcome = match outcome {
@@ -53,6 +54,8 @@ pub async fn dispatch_batch(call: Call) -> HandlerResult {
                         ..DispatchOutcome::default()
                     }
                 }
+                // The run may exist, so it must not be reported as failed. The next leader continues the batch.
+                Err(error) if matches!(error.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT) => return Err(error),
                 Err(error) => DispatchOutcome { error: error.to_string(), ..DispatchOutcome::default() },
             };
             response.dispatched.push(outcome);

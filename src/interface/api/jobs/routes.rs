@@ -22,7 +22,7 @@ routes! {
     Get "/v1/job/{*id}/deployment" ReadJob(Job) Server [blocking namespace] -> Option<Deployment> = jobs::read::latest_deployment => "Read a job's latest deployment";
     Get "/v1/job/{*id}/summary" ReadJob(Job) Server [blocking namespace] -> JobSummary = jobs::read::summary => "Count a job's allocations by state";
     Put "/v1/job/{*id}/dispatch" DispatchJob(Job) Leader [namespace idempotency_token] (JobDispatchRequest) -> JobDispatchResponse = jobs::launch::dispatch => "Run a parameterized job once";
-    Put "/v1/job/{*id}/dispatch/batch" DispatchJob(Job) Leader [namespace] (JobDispatchBatchRequest) -> JobDispatchBatchResponse = jobs::launch::dispatch_batch => "Run a parameterized job many times";
+    Put "/v1/job/{*id}/dispatch/batch" DispatchJob(Job) Leader [namespace idempotency_token] (JobDispatchBatchRequest) -> JobDispatchBatchResponse = jobs::launch::dispatch_batch => "Run a parameterized job many times";
     Put "/v1/job/{*id}/dispatch/payload" DispatchJob(Job) Leader [namespace idempotency_token] -> JobDispatchResponse = jobs::launch::dispatch_payload => "Run a parameterized job once, with the request body as payload";
     Put "/v1/job/{*id}/periodic/force" ForcePeriodicJob(Job) Leader [namespace] -> PeriodicForceResponse = jobs::launch::force_periodic => "Run a periodic job now";
     Put "/v1/job/{*id}/plan" PlanJob(Any) Leader [namespace] (JobPlanRequest) -> JobPlanResponse = jobs::plan::plan => "Show what registering a job would change";

@@ -11,7 +11,7 @@ use pannier_auth::Resource;
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
 use pannier_model::{NodeId, VolumeId};
 use pannier_state::objects::Write;
-use pannier_state::{Command, State, Table};
+use pannier_state::{Command, State, Table, request_id};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::volume::{HostVolume, HostVolumeMessage};
 
@@ -34,14 +34,7 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
     }
     call.require(origin.capability(), Resource::Namespace(&given.namespace))?;
     let server = &call.api.server;
-    let volume = wanted(&call, &server.store().load(), &given, origin)?;
-    call.warnings.add(specification::warnings(&volume));
-    call.warnings.add(crate::backups::volume_warning(&server.store().load(), &volume));
-    let (id, modify_index) = (volume.id, volume.modify_index);
-    let index = server.submit(Command::from(Write::put(volume).if_index(Some(modify_index)))).await?;
-    // A request that was repeated for a new leader may have been written before, with another id.
-    let state = server.store().load();
-    let id = state.volume(id).or_else(|| state.volumes().find(|volume| volume.create_index == index)).map_or(id, |volume| volume.id);
+    let (id, index) = store(&call, &given, origin).await?;
     let volume = reported(&call, id).await.ok_or_else(|| ApiError::not_found("the volume was removed meanwhile"))?;
     if let VolumeStatus::Failed { reason } = &volume.status {
         if given.id.is_empty() {
@@ -51,6 +44,30 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
     }
     let volume = describe(&**server, &call.visible(server.store().load()), &volume);
     call.written(index, &HostVolumeMessage { volume, ..HostVolumeMessage::default() })
+}
+
+/// Writes the volume, unless an earlier attempt of the request has created it. Returns its id, and the index of the write.
+async fn store(call: &Call, given: &HostVolume, origin: Origin) -> Result<(VolumeId, u64), ApiError> {
+    let server = &call.api.server;
+    let created_at = |state: &State, index: u64| state.volumes().find(|volume| volume.create_index == index).map(|volume| volume.id);
+    let state = server.store().load();
+    if let Some(index) = request_id::first_proposal().and_then(|proposal| state.applied_at(proposal))
+        && let Some(id) = created_at(&state, index)
+    {
+        // Takes the id of that write, so that a later write does not count as applied.
+        request_id::next_proposal();
+        return Ok((id, index));
+    }
+    let volume = wanted(call, &state, given, origin)?;
+    call.warnings.add(specification::warnings(&volume));
+    call.warnings.add(crate::backups::volume_warning(&state, &volume));
+    let id = volume.id;
+    let modify_index = volume.modify_index;
+    let index = server.submit(Command::from(Write::put(volume).if_index(Some(modify_index)))).await?;
+    let state = server.store().load();
+    // The earlier attempt may have been applied just now.
+    let id = if state.volume(id).is_some() { id } else { created_at(&state, index).unwrap_or(id) };
+    Ok((id, index))
 }
 
 /// The volume as the request would store it.

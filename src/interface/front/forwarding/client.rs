@@ -45,7 +45,7 @@ impl Forwarder {
                 return own;
             }
         }
-        // Nodes do not deduplicate requests by their id, so a write to a node must not be repeated.
+        // Nodes record only the ids that clients chose, and older nodes none, so a write to a node must not be repeated.
         let may_repeat = buffered.method == Method::GET || served_by != ServedBy::Node;
         match send_to_servers(link, &buffered, may_repeat).await {
             Ok(response) => response,

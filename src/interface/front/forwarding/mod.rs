@@ -30,13 +30,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
-use tower::ServiceExt as _;
 
 use self::caller::ForwardedCaller;
 pub(crate) use self::client::ask_servers;
 pub use self::tunnels::Tunnels;
 use self::wire::{BufferedRequest, FORWARDED, HEAD_TIMEOUT, NOT_LEADER, no_leader};
 use crate::audit::{self, Auditor};
+use crate::repetition::{self, Repetitions};
 use crate::response::text;
 use crate::revocation::Revocation;
 use pannier_api::routes::{ServedBy, Transfer};
@@ -62,6 +62,7 @@ pub struct Forwarder {
     pub local_node: Option<NodeId>,
     pub role: Role,
     pub auditor: Arc<Auditor>,
+    pub repetitions: Arc<Repetitions>,
 }
 
 /// The role of an agent, with its connections to other agents.
@@ -96,7 +97,7 @@ impl Forwarder {
         audit::note_admission(&principal);
         request.extensions_mut().insert(principal);
         match &self.role {
-            Role::Standalone { .. } => request_id::scope(wire::id_of(request.headers()), self.local(request)).boxed(),
+            Role::Standalone { .. } => request_id::scope(repetition::header::hashed(request.headers()), self.local(request)).boxed(),
             _ if exec_socket::is_socket(&request) => exec_socket::bridge(request, |request| self.route(request)).boxed(),
             _ => self.route(request).boxed(),
         }
@@ -143,10 +144,7 @@ impl Forwarder {
 
     /// Serves a request with this agent's own API, as the principal in its extensions.
     pub(crate) async fn local(&self, request: Request<Body>) -> Response<Body> {
-        match self.api.clone().oneshot(request).await {
-            Ok(response) => response,
-            Err(never) => match never {},
-        }
+        self.repetitions.serve(&self.api, self.role.server(), request).await
     }
 
     async fn serve_node_request(&self, server: &Arc<Server>, tunnels: &Tunnels, request: Request<Body>) -> Response<Body> {

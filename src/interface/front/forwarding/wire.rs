@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 
 use super::caller::ForwardedCaller;
+use crate::repetition::header as id_header;
 use crate::response::text;
 use pannier_api::call::Source;
 use pannier_api::{NO_LEADER, Target};
@@ -15,13 +16,9 @@ use pannier_auth::Principal;
 use pannier_rpc::{Channel, RpcError};
 use pannier_util::go_duration;
 use pannier_util::query_string;
-use pannier_util::random::random_u128;
 
 /// Prefix for the path of a forwarded API request.
 pub const API_PREFIX: &str = "/http";
-
-/// The id of a request. A request is carried out once, even if it is sent several times with the same id.
-pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-pannier-request-id");
 
 /// The operator's token, as Nomad's clients send it.
 pub const TOKEN: HeaderName = HeaderName::from_static("x-nomad-token");
@@ -53,13 +50,13 @@ impl BufferedRequest {
         let (mut head, body) = request.into_parts();
         let too_large = |_| Box::new(text(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {limit} bytes")));
         let body = axum::body::to_bytes(body, limit).await.map_err(too_large)?;
-        head.headers.entry(REQUEST_ID).or_insert_with(|| id_value(random_u128()));
+        id_header::add_if_missing(&mut head.headers);
         let principal = head.extensions.remove().unwrap_or_default();
         Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body, principal, source: head.extensions.remove() })
     }
 
     pub fn id(&self) -> u128 {
-        id_of(&self.headers)
+        id_header::hashed(&self.headers)
     }
 
     pub fn to_request(&self) -> Request<ApiBody> {
@@ -75,18 +72,6 @@ impl BufferedRequest {
     }
 }
 
-/// The id may be any text that a client chose, so it is hashed.
-pub fn id_of(headers: &HeaderMap) -> u128 {
-    use sha2::Digest as _;
-    let Some(id) = headers.get(REQUEST_ID) else { return random_u128() };
-    let digest = sha2::Sha256::digest(id.as_bytes());
-    digest.iter().take(16).fold(0, |id, byte| (id << 8) | u128::from(*byte))
-}
-
-fn id_value(id: u128) -> HeaderValue {
-    HeaderValue::from_str(&format!("{id:032x}")).unwrap_or(HeaderValue::from_static("0"))
-}
-
 /// Removes the headers that belong to the incoming connection. On the last hop it also removes the credentials: they were already checked,
 /// and nodes must not learn the operator's token.
 fn remove_hop_headers(headers: &mut HeaderMap, is_last_hop: bool) {
@@ -94,6 +79,7 @@ fn remove_hop_headers(headers: &mut HeaderMap, is_last_hop: bool) {
         headers.remove(name);
     }
     if is_last_hop {
+        id_header::bind_to_token(headers);
         headers.insert(FORWARDED, HeaderValue::from_static("1"));
         for name in [TOKEN, header::AUTHORIZATION, header::COOKIE, OF_ROOT] {
             headers.remove(name);

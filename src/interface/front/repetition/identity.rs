@@ -1,0 +1,69 @@
+//! Computes what identifies a request: its caller, the caller's id for it, and its content.
+
+use axum::http::Method;
+use sha2::{Digest as _, Sha256};
+
+use super::header;
+use crate::forwarding::wire::BufferedRequest;
+use pannier_api::{Target, token_of};
+use pannier_auth::Principal;
+use pannier_state::request_records::Fingerprint;
+use pannier_tls::seal::SealKey;
+
+pub(super) struct Identity {
+    pub fingerprint: Fingerprint,
+    /// Encrypts the response, which may hold a new token. Nobody can derive this key without the caller's own token.
+    pub seal_key: SealKey,
+}
+
+impl Identity {
+    /// For a record in the replicated state. The cluster's key keeps a reader of the log from guessing the secrets in a body.
+    pub fn in_cluster(request: &BufferedRequest, cluster_key: Option<&SealKey>) -> Self {
+        let id = match Target::new(&request.method, &request.uri).batch_token(&request.uri) {
+            Some((job, token)) => hash(&[job.namespace.as_bytes(), job.id.as_bytes(), token.as_bytes()]),
+            None => hash(&[header::of_client(&request.headers).unwrap_or_default()]),
+        };
+        let cluster_key = cluster_key.map(SealKey::to_bytes).unwrap_or_default();
+        Self::new(request, &hash(&[&cluster_key, caller(request).as_bytes(), &id]))
+    }
+
+    /// For a record on the agent that serves the request. The result is the same whether or not a server has forwarded it.
+    pub fn on_agent(request: &BufferedRequest) -> Self {
+        let mut headers = request.headers.clone();
+        header::bind_to_token(&mut headers);
+        Self::new(request, header::of_client(&headers).unwrap_or_default())
+    }
+
+    fn new(request: &BufferedRequest, secret: &[u8]) -> Self {
+        // All routes treat these two alike.
+        let method = if request.method == Method::POST { "PUT" } else { request.method.as_str() };
+        let target = request.uri.path_and_query().map_or("", |target| target.as_str());
+        let key = shortened(&hash(&[secret]));
+        let digest = shortened(&hash(&[secret, method.as_bytes(), target.as_bytes(), &request.body]));
+        Self { fingerprint: Fingerprint { key, digest }, seal_key: SealKey::of_secret(secret) }
+    }
+}
+
+fn caller(request: &BufferedRequest) -> String {
+    let token = token_of(&request.headers).unwrap_or_default();
+    match &request.principal {
+        Principal::Root => format!("root {token}"),
+        Principal::Loopback(_) => format!("loopback {token}"),
+        Principal::Node(scope) | Principal::RootOfNode(scope) => format!("node {} {token}", scope.node),
+        _ => format!("token {token}"),
+    }
+}
+
+/// Hashes each part with its length, so that the boundaries between them count.
+pub(super) fn hash(parts: &[&[u8]]) -> [u8; 32] {
+    let mut hasher = Sha256::new();
+    for part in parts {
+        hasher.update((part.len() as u64).to_le_bytes());
+        hasher.update(part);
+    }
+    hasher.finalize().into()
+}
+
+pub(super) fn shortened(hash: &[u8; 32]) -> u128 {
+    hash.iter().take(16).fold(0, |number, byte| (number << 8) | u128::from(*byte))
+}
