@@ -10,10 +10,14 @@ use pannier_kit::namespace::{enter_own_mounts, enter_own_network};
 use pannier_kit::{TestAgent, free_port, must};
 use serde_json::Value;
 
-/// The directories of the releases, from the root of the repository.
-const LEVEL_1: &str = "tests/golden/release-ef82540";
-const LEVEL_3: &str = "../shared/data/releases/ceebfdb";
-const LEVEL_8: &str = "../shared/data/releases/f8e9e29";
+/// The directories in `tests/releases`.
+const LEVEL_1: &str = "ef82540";
+const LEVEL_3: &str = "ceebfdb";
+const LEVEL_8: &str = "f8e9e29";
+const LEVEL_16: &str = "f4edb4c8";
+
+/// The released volumes have their paths below this directory.
+const HOME: &str = "/tmp/rel";
 
 /// A server without a client, which would report that its tasks are gone. The released node must not go down during the test.
 const SERVER: &str = "server {\n  enabled = true\n  heartbeat_grace = \"1h\"\n}\n";
@@ -91,19 +95,12 @@ fn forget_availability(rows: &mut Value) {
     }
 }
 
-/// The files of a release. Its `README.md` describes them.
+/// The files of a release. `tests/releases/README.md` describes them.
 struct Release(PathBuf);
 
 impl Release {
-    /// Returns `None` if the directory is missing, which is reported.
-    fn at(relative: &str) -> Option<Self> {
-        // `scripts/test` runs in a copy of the clone.
-        let path = Path::new(&std::env::var_os("PANNIER_CLONE").unwrap_or(env!("CARGO_MANIFEST_DIR").into())).join(relative);
-        if !path.exists() {
-            skipped(format_args!("{relative} is missing"));
-            return None;
-        }
-        Some(Self(path))
+    fn at(commit: &str) -> Self {
+        Self(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(commit))
     }
 
     fn response(&self, name: &str) -> Value {
@@ -116,13 +113,12 @@ impl Release {
     }
 
     /// Prepares an agent with the released data directory.
-    fn unpack(&self, archive: &str, configuration: &str) -> TestAgent {
+    fn unpack(&self, configuration: &str) -> TestAgent {
         let mut agent = TestAgent::persistent(configuration, &["-rpc-port", &free_port().to_string()]);
-        let unpacked = Command::new("tar").arg("-xzf").arg(self.0.join(archive)).arg("-C").arg(agent.dir.path()).status();
+        let unpacked = Command::new("tar").arg("-xzf").arg(self.0.join("data.tar.gz")).arg("-C").arg(agent.dir.path()).status();
         assert!(unpacked.expect("tar runs").success());
         fs::rename(agent.dir.path().join("d"), agent.data_dir()).expect("renamed");
-        let operator_token = fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token");
-        operator_token.trim().clone_into(&mut agent.token);
+        use_operator_token(&mut agent);
         agent
     }
 
@@ -144,8 +140,8 @@ impl Release {
 
 #[test]
 fn data_of_level_1_opens_completely() {
-    let release = Release::at(LEVEL_1).unwrap();
-    let mut agent = release.unpack("data.tar.gz", SERVER);
+    let release = Release::at(LEVEL_1);
+    let mut agent = release.unpack(SERVER);
     agent.launch();
     release.assert_responses(&agent, &RESPONSES);
 
@@ -164,9 +160,9 @@ fn data_of_level_1_opens_completely() {
 
 #[test]
 fn data_of_level_3_opens_completely() {
-    let Some(release) = Release::at(LEVEL_3) else { return };
+    let release = Release::at(LEVEL_3);
     let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES].concat();
-    let mut agent = release.unpack("data-ceebfdb.tar.gz", &format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
+    let mut agent = release.unpack(&format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
     agent.launch();
     release.assert_responses(&agent, &responses);
     assert_variables(&release, &agent);
@@ -178,7 +174,7 @@ fn data_of_level_3_opens_completely() {
     release.restore(&agent);
     assert_variables(&release, &agent);
 
-    let mut other = Release::at(LEVEL_1).unwrap().unpack("data.tar.gz", SERVER);
+    let mut other = Release::at(LEVEL_1).unpack(SERVER);
     other.launch();
     release.restore(&other);
     release.assert_responses(&other, &responses);
@@ -186,22 +182,34 @@ fn data_of_level_3_opens_completely() {
 
 #[test]
 fn data_of_level_8_opens_completely() {
-    let Some(release) = Release::at(LEVEL_8).filter(|_| can_run(&["ip"])) else { return };
+    assert_data_with_volumes_opens(LEVEL_8);
+}
+
+#[test]
+fn data_of_level_16_opens_completely() {
+    assert_data_with_volumes_opens(LEVEL_16);
+}
+
+fn assert_data_with_volumes_opens(commit: &str) {
+    if !can_run(&["ip"]) {
+        return;
+    }
+    let release = Release::at(commit);
     // The data has an alert channel.
     enter_own_network();
     let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES, &LEVEL_8_RESPONSES].concat();
-    let mut agent = release.unpack("data-f8e9e29.tar.gz", &format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
+    let mut agent = release.unpack(&format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
     agent.launch();
     release.assert_responses(&agent, &responses);
     assert_variables(&release, &agent);
     assert_eq!(agent.get("/v1/alerts/channels").as_array().map(Vec::len), Some(1));
     assert_tokens(&release, &mut agent);
 
-    assert_eq!(agent.try_request("DELETE", "/v1/var/kv/app", "").unwrap().0 / 100, 2);
+    assert_eq!(agent.try_request("DELETE", "/v1/var/kv/app", "").expect("a response").0 / 100, 2);
     release.restore(&agent);
     assert_variables(&release, &agent);
 
-    let mut other = Release::at(LEVEL_1).unwrap().unpack("data.tar.gz", SERVER);
+    let mut other = Release::at(LEVEL_1).unpack(SERVER);
     other.launch();
     release.restore(&other);
     release.assert_responses(&other, &responses);
@@ -209,23 +217,43 @@ fn data_of_level_8_opens_completely() {
 
 #[test]
 fn a_project_of_level_8_keeps_its_volumes_and_its_backup() {
-    // The volumes have their paths below this directory. An overlay keeps it out of the machine's /tmp.
-    const HOME: &str = "/tmp/rel";
+    if can_run(&["ip", "nft"]) {
+        assert_project_is_kept(LEVEL_8, &[("data/row", "site_data"), ("uploads/row", "site_bind-uploads")]);
+    }
+}
+
+#[test]
+fn a_project_of_level_16_keeps_its_volume_its_schedule_and_its_backup() {
+    if let Err(problem) = pannier_node::check_btrfs() {
+        return skipped(format_args!("a released volume in an image: {problem}"));
+    }
+    if can_run(&["ip", "nft"]) {
+        let mut agent = assert_project_is_kept(LEVEL_16, &[("data/row", "site_data")]);
+        let jobs = agent.get("/v1/jobs?prefix=site");
+        assert!(jobs.as_array().unwrap().iter().any(|job| job["Periodic"] == true && job["Stop"] == false), "{jobs}");
+        use_operator_token(&mut agent);
+        assert_variables(&Release::at(LEVEL_16), &agent);
+    }
+}
+
+/// Deploys the released project again, and restores its backup. `rows` has a file of each volume, with its content.
+fn assert_project_is_kept(commit: &str, rows: &[(&str, &str)]) -> TestAgent {
+    // An overlay keeps the directory out of the machine's /tmp.
     const UNPACK: &str = r#"mount -t tmpfs tmpfs /run; mkdir /run/upper /run/work
         mount -t overlay -o lowerdir=/tmp,upperdir=/run/upper,workdir=/run/work overlay /tmp
         mkdir -p "$1"; mount -t tmpfs tmpfs "$1"; cd "$1"
-        tar -xzf "$0/data-f8e9e29.tar.gz"; mkdir -p volume site/uploads; cp "$0/compose.yaml" site"#;
-    let Some(release) = Release::at(LEVEL_8).filter(|_| can_run(&["ip", "nft"])) else { return };
+        tar -xzf "$0/data.tar.gz"; mkdir -p volume site/uploads; cp "$0/compose.yaml" site"#;
+    let release = Release::at(commit);
     enter_own_network();
     enter_own_mounts();
     must(Command::new("sh").args(["-ec", UNPACK]).arg(&release.0).arg(HOME));
-    let mut agent = TestAgent::persistent(&fs::read_to_string(release.0.join("agent.hcl")).unwrap(), &[]);
+    let mut agent = TestAgent::persistent(&fs::read_to_string(release.0.join("agent.hcl")).expect("a configuration"), &[]);
     agent.other_data_dir = Some(Path::new(HOME).join("d"));
     agent.launch();
     let in_container =
         |file: &str| agent.task_pids().iter().map(|pid| PathBuf::from(format!("/proc/{pid}/root/{file}"))).find(|path| path.exists());
     let wait_for_rows = || {
-        for (file, row) in [("data/row", "site_data"), ("uploads/row", "site_bind-uploads")] {
+        for &(file, row) in rows {
             agent.wait(row, || in_container(file).is_some_and(|path| fs::read_to_string(path).is_ok_and(|text| text == row)));
         }
     };
@@ -236,16 +264,22 @@ fn a_project_of_level_8_keeps_its_volumes_and_its_backup() {
     agent.cli_ok(&["compose", "--project-directory", &format!("{HOME}/site"), "up", "--wait"]);
     assert_eq!(containers(), before, "the first `up` replaces nothing");
     wait_for_rows();
-    assert_eq!(agent.get("/v1/volumes?type=host").as_array().map(Vec::len), Some(2));
+    assert_eq!(agent.get("/v1/volumes?type=host").as_array().map(Vec::len), Some(rows.len()));
     assert!(agent.cli_ok(&["ingress", "list"]).contains("site.internal"));
 
     // The overdue backup has begun with the agent, and a restore is refused until it has ended.
     agent.wait("the end of the scheduled backup", || agent.get("/v1/volume/host/site_data")["Operation"] == "");
-    let backups = must(Command::new("tar").arg("-tzf").arg(release.0.join("data-f8e9e29.tar.gz")));
-    let released = backups.lines().find_map(|path| path.split_once("site_data/snapshots/")?.1.get(..8)).unwrap();
-    fs::write(in_container("data/row").unwrap(), "damaged").unwrap();
+    let backups = must(Command::new("tar").arg("-tzf").arg(release.0.join("data.tar.gz")));
+    let released = backups.lines().find_map(|path| path.split_once("site_data/snapshots/")?.1.get(..8)).expect("a backup");
+    fs::write(in_container("data/row").expect("the file"), "damaged").expect("written");
     agent.cli_ok(&["volume", "restore", "-yes", "-backup", released, "site_data"]);
     wait_for_rows();
+    agent
+}
+
+fn use_operator_token(agent: &mut TestAgent) {
+    let operator_token = fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token");
+    operator_token.trim().clone_into(&mut agent.token);
 }
 
 fn assert_variables(release: &Release, agent: &TestAgent) {
