@@ -55,7 +55,7 @@ fn a_node_joins_after_refused_attempts() {
 #[test]
 fn the_first_release_is_upgraded_while_its_task_runs() {
     let Some(release) = std::env::var_os("PANNIER_RELEASE") else {
-        return skipped("an upgrade from the first release: `scripts/test` builds it");
+        return skipped("an upgrade from the first release: `scripts/test --rest` builds it");
     };
     run_in_guest("first-release", |work| {
         fs::copy(release, work.join("files/first-release")).expect("the first release is copied");
@@ -69,7 +69,7 @@ fn an_upgrade_of_a_package_restarts_the_agent_and_no_task() {
         return skipped("the packages: rpmbuild is missing");
     }
     run_in_guest("package", |work| {
-        must(Command::new("scripts/package").arg(work.join("pannier")).arg(work).env("PANNIER_COMPRESSION", "none"));
+        must(Command::new("scripts/internal/package").arg(work.join("pannier")).arg(work).env("PANNIER_COMPRESSION", "none"));
         for path in fs::read_dir(work).expect("a directory").map(|entry| entry.expect("an entry").path()) {
             if let Some(kind) = path.extension().filter(|kind| *kind == "deb" || *kind == "rpm") {
                 fs::rename(&path, work.join("files/pannier").with_extension(kind)).expect("the package is moved");
@@ -100,7 +100,7 @@ fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
     must(Command::new("strip").arg(program()).arg("-o").arg(work.path().join("pannier")));
     prepare(work.path());
 
-    if crate::build_guest(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path())).is_none() {
+    if crate::build_guest(Command::new("scripts/internal/build-systemd-guest").arg(&files).arg(work.path())).is_none() {
         return;
     }
     for expected in ["Restarting system", "TEST PASSED"] {

@@ -429,7 +429,7 @@ fn a_guest_is_paused_asked_and_ended() {
 
 #[test]
 fn a_cloud_image_reads_the_jobs_settings() {
-    let Some(image) = build("scripts/build-cloud-guest", &["qemu-system-x86_64", "ssh", "ssh-keygen"]) else { return };
+    let Some(image) = build("scripts/internal/build-cloud-guest", &["qemu-system-x86_64", "ssh", "ssh-keygen"]) else { return };
     let agent = TestAgent::start();
     let key = agent.dir.path().join("key").display().to_string();
     let made = Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", &key]).status().expect("ssh-keygen runs");

@@ -79,7 +79,7 @@ fn containers_mount_shares_and_a_silent_server_stops_only_its_own() {
     write_image(&files.join("tool.tar"), "tool:1", &json!({}));
     fs::write(files.join("compose.yaml"), PROJECT).expect("a file");
     fs::copy("tests/guests/scripts/shares", files.join("run")).expect("the script");
-    let Some(_) = crate::build_guest(Command::new("scripts/build-share-guest").arg(&files).arg(work)) else { return };
+    let Some(_) = crate::build_guest(Command::new("scripts/internal/build-share-guest").arg(&files).arg(work)) else { return };
 
     enter_own_network();
     overlay_usr(&root);

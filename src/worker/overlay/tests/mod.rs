@@ -1,4 +1,4 @@
-//! Real tunnels. `scripts/test-cgroup-v2` also runs these tests on a kernel that has WireGuard.
+//! Real tunnels. `scripts/internal/test-cgroup-v2` also runs these tests on a kernel that has WireGuard.
 
 mod machine;
 
