@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use super::fault_injector::FaultInjector;
+use super::fault_injector::{BLACKOUT_PERIOD, FaultInjector};
 use super::fleet::Fleet;
 use super::invariants::{self, Invariants};
 use super::machine::{Machine, runtime, server_id};
@@ -71,7 +71,7 @@ pub fn simulate(seed: u64, options: &Options, directory: &Path) -> Report {
     os::set_clocks(Duration::ZERO, START_TIME);
     let mut cluster = Cluster::new(seed, options, directory);
     let mut injector = FaultInjector::default();
-    let violation = cluster.run(&mut injector).err();
+    let violation = cluster.run(seed, &mut injector).err();
     let (digest, trace) = cluster
         .network
         .with_trace(|trace| (trace.digest(), if options.keeps_trace { trace.text().to_owned() } else { trace.last().to_owned() }));
@@ -135,7 +135,7 @@ impl Cluster {
         Self { now: Duration::ZERO, rng, network, machines, fleet, history, client_runtime, began, step, invariants, is_brief }
     }
 
-    fn run(&mut self, injector: &mut FaultInjector) -> Result<(), String> {
+    fn run(&mut self, seed: u64, injector: &mut FaultInjector) -> Result<(), String> {
         (0..self.machines.len()).for_each(|server| self.start_server(server));
         (0..self.fleet.len()).for_each(|node| self.start_node(node));
         let mut formed = "it has not begun".to_owned();
@@ -147,6 +147,9 @@ impl Cluster {
             return Err(format!("the servers did not find together: {formed}"));
         }
 
+        if seed.is_multiple_of(BLACKOUT_PERIOD) {
+            injector.black_out(self);
+        }
         self.fleet.set_failing(self.rng.of(0..200));
         let end = self.now + self.rng.milliseconds(if self.is_brief { 2_000..8_000 } else { 5_000..60_000 });
         while self.now < end {

@@ -7,6 +7,10 @@ use super::cluster::Cluster;
 use super::machine::Machine;
 use super::network::{Address, Conditions};
 
+/// Seeds that are a multiple of this begin with a blackout. It shows best whether the disks have kept what the servers have promised, and
+/// is rare among the random faults.
+pub const BLACKOUT_PERIOD: u64 = 10;
+
 /// Faults start one after the other. Each ends by itself or with [`FaultInjector::end_all`].
 #[derive(Default)]
 pub struct FaultInjector {
@@ -46,6 +50,16 @@ impl FaultInjector {
             self.inject(cluster);
             self.next = cluster.now + cluster.rng.milliseconds(100..6_000);
         }
+    }
+
+    /// Cuts the power of all servers for a moment. They lose every write that was not synced.
+    pub fn black_out(&mut self, cluster: &mut Cluster) {
+        self.faults += 1;
+        for server in 0..cluster.machines.len() {
+            cluster.machines[server].lose_power(0);
+            self.plan(cluster, 50..200, Recovery::Server(server));
+        }
+        self.next = cluster.now + Duration::from_millis(200);
     }
 
     /// Ends all faults.

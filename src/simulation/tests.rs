@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{UsageWho, getrusage};
 
 use super::cluster::{Options, simulate};
+use super::fault_injector::BLACKOUT_PERIOD;
 use super::os;
 use pannier_raft::DiskFault;
 use pannier_util::progress::bar;
@@ -53,12 +54,13 @@ fn the_same_seed_takes_the_same_course() {
     }
 }
 
+/// Runs seeds of [`clusters_keep_their_promises`] that begin with a blackout. The first one normally ends right there. The others are a
+/// reserve, so that no change of the product needs a new seed.
 #[test]
 fn disks_that_do_not_keep_what_they_should_are_found_out() {
     for disk_fault in ["lies", "loses-votes"] {
-        let look = |seed, seen: &Seen| if seen.held { ControlFlow::Continue(()) } else { ControlFlow::Break(seed) };
-        let found = run_all(0..200, &[(FLAW, disk_fault), (BRIEF, "yes")], look);
-        assert!(found.is_some(), "{disk_fault}");
+        let reports_violation = |seed| run(seed, &[(FLAW, disk_fault), (BRIEF, "yes")]).output.contains(&format!("seed {seed}: "));
+        assert!((0..200).step_by(BLACKOUT_PERIOD as usize).any(reports_violation), "{disk_fault}");
     }
 }
 
