@@ -4,9 +4,6 @@ use std::fs;
 
 use pannier_kit::cluster::Cluster;
 
-/// A clone counts as a reboot of its original if that misses a heartbeat, as it may on a busy machine.
-const LONG_HEARTBEATS: &str = "server {\n min_heartbeat_ttl = \"10s\"\n heartbeat_grace = \"10s\"\n}";
-
 const REFUSAL: &str = "this machine is a clone";
 
 const JOB: &str = r#"
@@ -65,7 +62,6 @@ fn has_alert(cluster: &Cluster) -> bool {
 #[test]
 fn the_clone_of_a_node_starts_nothing_until_it_has_a_new_identity() {
     let Some(mut cluster) = Cluster::new("clone-node", &["s1", "c1"]) else { return };
-    cluster.configure(LONG_HEARTBEATS);
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     let specification = cluster.agent("s1").dir().join("volume.hcl");
@@ -99,7 +95,6 @@ fn the_clone_of_a_node_starts_nothing_until_it_has_a_new_identity() {
 #[test]
 fn a_clone_that_reaches_the_servers_late_stops_and_can_replace_the_original() {
     let Some(mut cluster) = Cluster::new("clone-late", &["s1", "c1"]) else { return };
-    cluster.configure(LONG_HEARTBEATS);
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     let _starts = run_system_job(&mut cluster, 1);
@@ -121,6 +116,28 @@ fn a_clone_that_reaches_the_servers_late_stops_and_can_replace_the_original() {
     cluster.heal("c1");
     assert!(cluster.ended("c1").contains(REFUSAL));
     assert!(cluster.agent("c1").task_pids().is_empty());
+}
+
+#[test]
+fn a_clone_does_not_pass_for_a_reboot_because_its_original_has_stalled() {
+    let Some(mut cluster) = Cluster::new("clone-stall", &["s1", "c1"]) else { return };
+    // A suspect node has been silent for longer than this ttl, and is far from being down.
+    cluster.configure("server {\n min_heartbeat_ttl = \"2s\"\n heartbeat_grace = \"5m\"\n}");
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1"]);
+    let path = copy_disk(&mut cluster, "c1");
+    let node = |cluster: &Cluster| cluster.get("/v1/nodes")[0].clone();
+
+    cluster.signal("c1", "STOP");
+    cluster.wait("the silence to be noticed", |cluster| node(cluster)["Suspect"] == true);
+    cluster.launch("copy", &["-data-dir", &path]);
+    cluster.wait("the claim of the copy", |cluster| {
+        assert_eq!(node(cluster)["Name"], "c1");
+        cluster.agent("s1").log().contains("another boot claims a node")
+    });
+    cluster.signal("c1", "CONT");
+    assert!(cluster.ended("copy").contains(REFUSAL));
+    assert_eq!(node(&cluster)["Name"], "c1");
 }
 
 #[test]

@@ -17,6 +17,13 @@ use pannier_util::sync::lock;
 /// How late a heartbeat of a live node may be.
 const MARGIN: Duration = Duration::from_millis(500);
 
+/// How long the leader listens for the original after a claim from another address. Silence before the claim is not enough: a machine is
+/// often paused while its disk is copied.
+const LISTENING_TIME: Duration = Duration::from_secs(5);
+
+/// A longer time between two repetitions of a claim counts only this much, because the leader itself may have stalled.
+const MAX_STEP: Duration = Duration::from_millis(500);
+
 /// A clone is reported for this long after its last start. A service manager starts it again and again.
 const MEMORY: Duration = Duration::from_secs(600);
 
@@ -29,6 +36,24 @@ pub(crate) struct Clones {
 struct Contest {
     began: Instant,
     first_heartbeat: Option<Instant>,
+    claimed_at: Instant,
+    /// How long the leader has listened during this contest since the last heartbeat.
+    listened: Duration,
+}
+
+impl Contest {
+    fn new(now: Instant) -> Self {
+        Self { began: now, first_heartbeat: None, claimed_at: now, listened: Duration::ZERO }
+    }
+
+    fn record_claim(&mut self, silent_since: Instant, now: Instant) {
+        if silent_since > self.claimed_at {
+            self.listened = Duration::ZERO;
+        } else {
+            self.listened += (now - self.claimed_at).min(MAX_STEP);
+        }
+        self.claimed_at = now;
+    }
 }
 
 /// What the leader knows about the boot that has registered a node.
@@ -47,11 +72,17 @@ impl Clones {
         self.contests.retain(|_, contest| now - contest.began < MEMORY);
         // Two machines have the same address only behind different routers, so a reboot is much more likely then.
         let allowed_silence = if holder.has_same_address { holder.interval + MARGIN } else { holder.ttl };
-        if now - holder.silent_since >= allowed_silence {
-            self.contests.remove(&key);
+        let contest = self.contests.entry(key).or_insert_with(|| {
+            tracing::info!(identity = %claim.identity, address = ?claim.address, "another boot claims a node; checking for a clone");
+            Contest::new(now)
+        });
+        contest.record_claim(holder.silent_since, now);
+        let has_listened = holder.has_same_address || contest.listened >= LISTENING_TIME;
+        if has_listened && now - holder.silent_since >= allowed_silence {
+            // The registration repeats the claim, and must not wait again.
+            *contest = Contest { listened: contest.listened, ..Contest::new(now) };
             return Ok(());
         }
-        let contest = self.contests.entry(key).or_insert(Contest { began: now, first_heartbeat: None });
         // One heartbeat proves nothing: it may have been on its way when the machine lost its power.
         if holder.silent_since > contest.began
             && holder.silent_since - *contest.first_heartbeat.get_or_insert(holder.silent_since) >= holder.interval / 2
@@ -135,6 +166,24 @@ mod tests {
             )
         };
         (10_000..20_000).step_by(100).map(ask).find(|(verdict, _)| *verdict != Err(LinkError::Contested)).unwrap()
+    }
+
+    #[test]
+    fn silence_before_a_claim_from_another_address_proves_no_reboot() {
+        assert_eq!(verdict(&[0, 12_000, 13_000], false), (Err(LinkError::Cloned), 3_000));
+        assert_eq!(verdict(&[0], false), (Ok(()), 5_000));
+    }
+
+    #[test]
+    fn a_stall_of_the_leader_proves_no_reboot() {
+        let mut clones = Clones::default();
+        let start = Instant::now();
+        let claim = BootClaim { identity: Identity::client(NodeId(1)), boot: BootId(2), address: "".into() };
+        let holder =
+            Holder { silent_since: start, interval: Duration::from_secs(1), ttl: Duration::from_secs(10), has_same_address: false };
+        for seconds in [0, 15] {
+            assert_eq!(clones.judge(&claim, holder, start + Duration::from_secs(seconds)), Err(LinkError::Contested));
+        }
     }
 
     #[test]
