@@ -14,13 +14,13 @@ pub use start::roll_back_unless_started;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nix::unistd::{AccessFlags, Pid, access};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 
 use self::backup::Backup;
 use super::AgentError;
@@ -42,7 +42,7 @@ const PACKAGED: &str = "/usr/bin/pannier";
 pub struct Upgrade {
     program: PathBuf,
     /// The checksum of the running program. The installed file may be another one by now.
-    checksum: OnceCell<String>,
+    checksum: Arc<OnceLock<String>>,
     /// The earlier program while this one is unconfirmed, or this one after it was replaced.
     backup: Arc<Mutex<Option<Backup>>>,
     ready: AtomicBool,
@@ -66,7 +66,7 @@ impl Upgrade {
         let program = program.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(program.clone(), PathBuf::from);
         Arc::new(Self {
             program,
-            checksum: OnceCell::new(),
+            checksum: Arc::default(),
             backup: Arc::new(Mutex::new(earlier.and_then(|path| Backup::open(path).ok()))),
             ready: AtomicBool::new(false),
             rollback_reason: Mutex::new(rollback_reason),
@@ -173,11 +173,12 @@ impl Upgrade {
 impl ProgramHandle for Upgrade {
     fn state(&self) -> BoxFuture<'_, ProgramState> {
         async move {
-            let checksum =
-                self.checksum.get_or_init(|| async { tokio::task::spawn_blocking(own_checksum).await.unwrap_or_default() }).await;
+            // The thread stores the result. On a slow machine, each request would otherwise time out and discard its work.
+            let known = Arc::clone(&self.checksum);
+            let checksum = tokio::task::spawn_blocking(move || known.get_or_init(own_checksum).clone()).await.unwrap_or_default();
             ProgramState {
                 path: self.program.clone(),
-                checksum: checksum.clone(),
+                checksum,
                 ready: self.is_ready() && !self.is_replaced(),
                 problem: self.problem(),
                 taken_back: lock(&self.rollback_reason).clone(),

@@ -24,6 +24,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const PIECE: usize = 256 << 10;
 const MAX_BODY: usize = 64 << 10;
 
+/// A node that has received a whole program tries it for at most 20 s, and then restarts. So a node that stays ready with its earlier
+/// program for this long has not received it.
+const INSTALLATION_TIME: Duration = Duration::from_secs(30);
+
 /// In characters. Texts of nodes are stored in the state.
 const MAX_TEXT: usize = 300;
 
@@ -82,15 +86,21 @@ impl Transfer {
 
     async fn await_restart(&self, is_installed: bool) -> Outcome {
         let deadline = Instant::now() + self.timeout;
+        let mut ready_since = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
             let is_late = Instant::now() >= deadline;
-            match ask(&self.forwarder, &self.path()).await.ok() {
+            let response = ask(&self.forwarder, &self.path()).await.ok();
+            if response.as_ref().is_none_or(|program| !program.ready) {
+                ready_since = Instant::now();
+            }
+            match response {
                 Some(program) if *program.sha256 == *self.checksum && program.ready => return Outcome::Upgraded,
                 // Without an installation, the reason can be that of an earlier upgrade.
                 Some(program) if is_installed && !program.taken_back.is_empty() => {
                     return Outcome::Failed(format!("it runs its earlier program again: {}", short(&program.taken_back)));
                 }
+                Some(_) if !is_installed && ready_since.elapsed() >= INSTALLATION_TIME => return Outcome::NotInstalled,
                 _ if !is_late => {}
                 _ if is_installed => return Outcome::Failed(format!("it was not ready after {} seconds", self.timeout.as_secs())),
                 Some(_) => return Outcome::NotInstalled,
