@@ -17,7 +17,7 @@ use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::security::{Access, ApiToken, Identity, Role, SecurityChange};
 use pannier_model::{NodeId, Text, TokenId};
 use pannier_raft::{MembershipError, ServerMember};
-use pannier_server::{Server, request_id};
+use pannier_server::{HealthReport, Server, request_id};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsContext, fingerprint};
 use pannier_util::clock::Timestamp;
@@ -50,6 +50,30 @@ impl LocalCluster {
             None => Ok(first),
             Some(second) => Err(ServerError::Invalid(vec![format!("{named:?} is the name of {} and {}: use an id", first.id, second.id)])),
         }
+    }
+
+    /// Returns the id of a server when it is healthy. A transfer to a silent server would stop all writes until the next election.
+    async fn await_named_successor(&self, named: &str) -> Result<u64, ServerError> {
+        let ServerMember { id, name, .. } = self.member(named)?;
+        let is_healthy = |report: &HealthReport| report.servers.iter().any(|server| server.progress.id == id && server.healthy);
+        let report = self.server.await_health(is_healthy).await?;
+        if !is_healthy(&report) {
+            let problem = format!("server {name} is not healthy: see `pannier server members`, or name another server");
+            return Err(ServerError::Invalid(vec![problem]));
+        }
+        Ok(id)
+    }
+
+    /// Waits for late servers that the quorum needs without the server `id`.
+    async fn await_quorum_without(&self, id: u64) -> Result<(), ServerError> {
+        let is_refused = || matches!(self.server.raft().may_remove(id), Err(MembershipError::Refused(_)));
+        self.server.await_health(|_| !is_refused()).await.map(drop)
+    }
+
+    async fn await_any_successor(&self) -> Result<u64, ServerError> {
+        let report = self.server.await_health(|report| report.successor().is_some()).await?;
+        let none = || ServerError::Invalid(vec!["there is no other server that could lead: see `pannier server members`".to_owned()]);
+        report.successor().map(|server| server.id).ok_or_else(none)
     }
 }
 
@@ -93,6 +117,7 @@ impl ClusterHandle for LocalCluster {
             if id == self.server.raft().id() {
                 return Err(ServerError::Invalid(vec!["it is the leader: transfer the leadership first".to_owned()]));
             }
+            self.await_quorum_without(id).await?;
             if let Err(error @ MembershipError::Refused(_)) = self.server.raft().may_remove(id) {
                 return Err(membership_error(error));
             }
@@ -109,6 +134,7 @@ impl ClusterHandle for LocalCluster {
     fn remove_peer(&self, server: String) -> PendingResult<'_, ()> {
         async move {
             let server = self.member(&server)?;
+            self.await_quorum_without(server.id).await?;
             self.server.raft().remove_server(server.id).await.map_err(membership_error)
         }
         .boxed()
@@ -116,16 +142,11 @@ impl ClusterHandle for LocalCluster {
 
     fn transfer_leadership(&self, server: Option<String>) -> PendingResult<'_, ()> {
         async move {
-            let raft = self.server.raft();
             let to = match server {
-                Some(named) => self.member(&named)?.id,
-                None => {
-                    let other =
-                        raft.members().into_iter().find(|member| member.voter && member.alive == Some(true) && member.id != raft.id());
-                    other.ok_or_else(|| ServerError::Invalid(vec!["there is no other server that could lead".to_owned()]))?.id
-                }
+                Some(named) => self.await_named_successor(&named).await?,
+                None => self.await_any_successor().await?,
             };
-            raft.transfer_leadership(to).await.map_err(membership_error)
+            self.server.raft().transfer_leadership(to).await.map_err(membership_error)
         }
         .boxed()
     }
@@ -134,6 +155,12 @@ impl ClusterHandle for LocalCluster {
         async move {
             let alone = || ServerError::Invalid(vec!["this agent runs alone and has no authority".to_owned()]);
             let (seal_key, tls) = self.trust.as_ref().ok_or_else(alone)?;
+            // The state would skip the next step, but the response would name it.
+            if self.server.written_before().is_some() {
+                return Err(ServerError::Internal(
+                    "the step was taken, but its response was lost: repeat the command for the next".to_owned(),
+                ));
+            }
             let state = self.server.store().load();
             let next = rotation::next(state.security(), seal_key, &tls.credentials().certificate, Timestamp::now(), force);
             let (change, step) = next.map_err(|error| ServerError::Invalid(vec![error.to_string()]))?;

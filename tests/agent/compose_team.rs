@@ -70,7 +70,7 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     write(&project, json!({"db": db, "nightly": nightly}));
     assert!(project.replaced_by_up().is_empty());
     let run = |expected: &str| {
-        project.agent.wait("a new run", || project.agent.cli(&["job", "periodic", "force", "shop-run-nightly"]).status.success());
+        project.agent.cli_ok(&["job", "periodic", "force", "shop-run-nightly"]);
         project.agent.wait(expected, || String::from_utf8_lossy(&project.run(&["logs", "nightly"]).stdout).contains(expected));
         project.agent.wait("its end", || {
             project

@@ -90,7 +90,10 @@ fn old_instances_keep_the_checks_that_a_new_version_drops() {
     deploy("two", &format!("{a}\n{next}\n{b}\n{next}\n{}", plain("new.test")));
     agent.wait("the new routes", || serves(http, "new.test", "one"));
     assert_eq!([status("a.test", "/"), status("b.test", "/admin"), status("b.test", "/")], [403, 403, 200]);
-    agent.wait("the promotion", || agent.cli(&["job", "promote", "-detach", "shop"]).status.success());
+    let is_healthy_canary =
+        |row: &serde_json::Value| row["DeploymentStatus"]["Canary"] == true && row["DeploymentStatus"]["Healthy"] == true;
+    agent.wait("a healthy canary", || agent.allocations("shop").iter().any(is_healthy_canary));
+    agent.cli_ok(&["job", "promote", "-detach", "shop"]);
     agent.wait("the old instance to go", || serves(http, "a.test", "two") && status("b.test", "/admin") == 200);
 
     deploy("two", &restricted);

@@ -1,4 +1,4 @@
-//! Machines die, or their links fail. Most tests have three, each server and node, with the default heartbeat settings.
+//! Machines die, or their links fail. Most tests have three, each server and node.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,13 +9,8 @@ use serde_json::{Value, json};
 
 const MACHINES: [&str; 3] = ["s1", "s2", "s3"];
 
-/// The heartbeat settings are the defaults, which other tests shorten.
 const MACHINE: &str = r#"
-server {
-  enabled           = true
-  heartbeat_grace   = "10s"
-  min_heartbeat_ttl = "10s"
-}
+server { enabled = true }
 client { enabled = true }
 ports { consul = 8500 }
 "#;
@@ -158,7 +153,6 @@ fn a_weak_link_costs_traffic_but_no_instance() {
 fn instances_that_nothing_replaces_stay_listed_and_go_on_when_the_link_returns() {
     let nodes = ["c1", "c2"];
     let Some(mut cluster) = Cluster::new("kept", &["s1", "c1", "c2"]) else { return };
-    cluster.configure("server { heartbeat_grace = \"12s\" }");
     cluster.bootstrap("s1");
     cluster.join_clients(&nodes);
     run_service(&mut cluster, "web", &nodes);
@@ -221,6 +215,7 @@ fn a_multiplier_delays_the_election() {
 #[test]
 fn a_node_with_a_metered_link_gets_work_at_once_and_may_be_silent_for_longer() {
     let Some(mut cluster) = Cluster::new("metered", &["s1", "c1", "c2"]) else { return };
+    cluster.shorten_heartbeats();
     cluster.bootstrap("s1");
     cluster.configure("client { metered_link = true }");
     cluster.join_clients(&["c1"]);

@@ -45,7 +45,6 @@ fn states(cluster: &Cluster) -> String {
 #[test]
 fn a_release_waits_for_approval_and_holds_and_a_bad_one_stays_in_its_first_stage() {
     let Some(mut cluster) = Cluster::new("fleet", &["s1", "c1", "c2", "c3"]) else { return };
-    cluster.tolerate_stalls();
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1", "c2", "c3"]);
     let directory = tempfile::tempdir().unwrap();

@@ -15,7 +15,6 @@ const HOST: &str = "shop.test";
 #[test]
 fn an_update_and_a_node_drain_lose_no_request_and_the_table_outlasts_the_servers() {
     let Some(mut cluster) = Cluster::new("ingress", &["s1", "c1", "c2", "c3"]) else { return };
-    cluster.tolerate_stalls();
     cluster.bootstrap("s1");
     cluster.join_clients(&["c2", "c3"]);
     cluster.configure("ingress { enabled = true }");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use pannier_kit::cluster::{Cluster, RESPONSE_LIMIT, can_filter};
 use serde_json::json;
 
-/// Longer than the time that these clusters give a node for its next heartbeat: a ttl of up to 4 s and 2 s of grace.
+/// Longer than the time that a node has for its next heartbeat after `shorten_heartbeats`: a ttl of up to 4 s and 2 s of grace.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(8);
 
 /// A cluster is formed with join tokens and runs a job on both clients. Then its leader is killed under load. All acknowledged writes must
@@ -290,7 +290,9 @@ fn what_the_network_and_the_machines_do_costs_nothing_that_was_acknowledged() {
 /// Without a majority, the servers refuse heartbeats. No node is down because of that.
 #[test]
 fn nodes_are_not_down_because_most_servers_were() {
-    let Some(mut cluster) = Cluster::of_servers("most", &["s1", "s2", "s3", "c1"]) else { return };
+    let Some(mut cluster) = Cluster::new("most", &["s1", "s2", "s3", "c1"]) else { return };
+    cluster.shorten_heartbeats();
+    cluster.form();
     cluster.join_clients(&["c1"]);
     let leader = cluster.leader();
     let others = cluster.other_servers(&leader);

@@ -36,7 +36,6 @@ fn attributes(path: &Path) -> (u32, u32, u32, u64, i64, i64) {
 #[test]
 fn all_kinds_of_files_move_and_a_failure_is_an_event() {
     let Some(mut cluster) = Cluster::new("move", &["s1", "c1", "c2"]) else { return };
-    cluster.tolerate_stalls();
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1", "c2"]);
     let (first, old) = run_on(&mut cluster, "c1");

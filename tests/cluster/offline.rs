@@ -122,7 +122,7 @@ fn resolve(cluster: &Cluster, service: &str) -> Vec<String> {
 
 #[test]
 fn node_boots_without_its_link_and_runs_its_tasks_with_the_last_data() {
-    let Some(mut cluster) = site("boot", &["c1"], |_| ()) else { return };
+    let Some(mut cluster) = site("boot", &["c1"], Cluster::shorten_heartbeats) else { return };
     cluster.cli("s1", &["var", "put", "secret/db", "key=from-vault"]);
     let files = cluster.agent("c1").inside(|| serve(b"downloaded".to_vec()));
     let task = format!(
@@ -162,6 +162,7 @@ fn node_boots_without_its_link_and_runs_its_tasks_with_the_last_data() {
     let cache = cluster.agent("c1").data_dir().join("client/offline-cache");
     assert!(!String::from_utf8_lossy(&fs::read(&cache).expect("the cache")).contains(PASSWORD));
 
+    cluster.wait("the node to be away", |cluster| cluster.node_status("c1") == "disconnected");
     cluster.heal("c1");
     let events = app.wait_event(&mut cluster, "the node restarted");
     assert!(events.contains("last known artifacts") && !events.contains("exit_code"), "{events}");

@@ -20,9 +20,7 @@ fn on_new_node(cluster: &Cluster) -> usize {
 
 #[test]
 fn instances_move_within_their_limit_under_any_leader_and_a_second_run_moves_nothing() {
-    let Some(mut cluster) = Cluster::new("rebal", &["s1", "s2", "s3"]) else { return };
-    cluster.tolerate_stalls();
-    cluster.form();
+    let Some(mut cluster) = Cluster::of_servers("rebal", &["s1", "s2", "s3"]) else { return };
     cluster.add("c1");
     cluster.join_clients(&["c1"]);
     let dir = tempfile::tempdir().expect("a directory");

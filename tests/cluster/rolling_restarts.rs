@@ -43,8 +43,7 @@ fn instances_on_different_nodes_take_turns_under_any_leader() {
     cluster.wait("one instance to restart", |_| starts().contains('2'));
     let leader = cluster.leader();
     let heir = cluster.other_servers(&leader).remove(0);
-    let address = format!("{}:4647", cluster.agent(&heir).ip);
-    cluster.cli(&heir, &["operator", "raft", "transfer-leadership", "-peer-address", &address]);
+    cluster.transfer_leadership(&heir, &heir);
     cluster.wait("the other to wait", |cluster| cluster.get("/v1/job/web/allocations").to_string().contains("waiting for the turn"));
     assert_eq!(starts(), "1\n1\n2\n");
     open("2");

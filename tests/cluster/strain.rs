@@ -32,6 +32,8 @@ fn five_servers_go_on_without_two_of_them() {
 #[test]
 fn a_leader_whose_disk_is_slow_makes_way_and_says_why() {
     let Some(mut cluster) = Cluster::new("slow", &["s1", "s2", "s3"]) else { return };
+    // A leader keeps its role until the nodes have had their time to find it.
+    cluster.shorten_heartbeats();
     cluster.preload();
     cluster.form();
     let leader = cluster.leader();

@@ -13,6 +13,7 @@ use pannier_kit::cluster::Cluster;
 #[test]
 fn a_node_whose_certificate_expired_comes_back_by_itself_as_who_it_was() {
     let Some(mut cluster) = Cluster::new("expiry", &["s1", "c1"]) else { return };
+    cluster.shorten_heartbeats();
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     let node = cluster.node_id("c1");

@@ -1,6 +1,6 @@
 //! Servers and nodes are upgraded one after the other, while jobs run and writes go on.
 //!
-//! `scripts/test` builds the first release and names it in `PANNIER_RELEASE`. `scripts/test --from COMMIT` takes any earlier commit.
+//! `scripts/test --rest` builds the first release and names it in `PANNIER_RELEASE`. `scripts/test --from COMMIT` takes any commit.
 
 use std::fs;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -18,14 +18,16 @@ const ORDER: [&str; 5] = ["c1", "s1", "s2", "s3", "c2"];
 #[test]
 fn a_cluster_of_an_earlier_release_is_upgraded_one_agent_at_a_time() {
     let Some(release) = std::env::var_os("PANNIER_RELEASE").map(PathBuf::from) else {
-        return pannier::util::skipped::skipped("an upgrade from an earlier release: `scripts/test` builds it");
+        return pannier::util::skipped::skipped("an upgrade from an earlier release: `scripts/test --rest` builds it");
     };
     let Some(mut cluster) = Cluster::new("mixed", &ORDER) else { return };
+    // Nodes of early releases send about one heartbeat per ttl, and each leader has to get some.
+    cluster.configure("server {\n min_heartbeat_ttl = \"2s\"\n heartbeat_grace = \"18s\"\n}");
     ORDER.iter().for_each(|name| cluster.use_binary(name, Some(release.clone())));
     cluster.form();
     cluster.join_clients(&["c1", "c2"]);
     let is_message_new = !keeps_drain_messages(&cluster);
-    // `scripts/build-release` names the directory after the commit.
+    // `scripts/internal/build-release` names the directory after the commit.
     assert!(is_message_new || !release.to_string_lossy().contains("/ef82540"), "the agents do not run the first release");
     let tasks = run_on_each_node(&mut cluster);
 
@@ -77,6 +79,7 @@ fn run_on_each_node(cluster: &mut Cluster) -> [Vec<u32>; 2] {
     ["c1", "c2"].map(|node| cluster.agent(node).task_pids())
 }
 
+/// Repeats the request, because a leader of an earlier release does not wait for a server that is still starting.
 fn lead(cluster: &mut Cluster, server: &str) {
     cluster.wait(&format!("{server} to lead"), |cluster| {
         let leads = cluster.leader() == server;
@@ -127,7 +130,7 @@ fn members_replace_their_programs_one_after_the_other() {
     let upgrade = |file: &Path| ["operator".to_owned(), "upgrade".to_owned(), file.to_str().expect("UTF-8").to_owned()];
     let refused = |cluster: &Cluster, agent: &str, file: &Path, more: &[&str]| {
         let arguments = upgrade(file);
-        cluster.cli_when_healthy(agent, &[&arguments.each_ref().map(String::as_str), more].concat()).expect_err("a refusal")
+        cluster.cli_refused(agent, &[&arguments.each_ref().map(String::as_str), more].concat())
     };
 
     for (agent, file, more, expected) in [
@@ -143,7 +146,7 @@ fn members_replace_their_programs_one_after_the_other() {
     }
 
     let arguments = upgrade(&new);
-    let output = cluster.cli_when_healthy("s1", &arguments.each_ref().map(String::as_str)).expect("the upgrade");
+    let output = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
     assert_eq!(output.lines().filter(|line| line.contains(": ready after ")).count(), ORDER.len(), "{output}");
     for name in ORDER {
         let directory = programs.path().join(name);
@@ -151,7 +154,7 @@ fn members_replace_their_programs_one_after_the_other() {
         assert_eq!(fs::read_dir(directory).expect("a directory").count(), 1, "nothing is left beside the program of {name}");
     }
     assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
-    let output = cluster.cli_when_healthy("s1", &arguments.each_ref().map(String::as_str)).expect("the upgrade");
+    let output = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
     assert_eq!(output.lines().filter(|line| line.ends_with("runs this program")).count(), ORDER.len(), "{output}");
     cluster.verify(&[], &[("first", 2), ("second", 2)]);
 }
@@ -220,8 +223,6 @@ fn a_node_is_upgraded_when_it_returns_and_in_the_stages_of_a_job() {
     assert!(message.contains("there is no job \"missing\""), "{message}");
 
     cluster.kill("c1");
-    // The leader begins a transfer to a node that seems ready. Its successor would wait for the whole of `-timeout` before the next one.
-    cluster.wait("the node to be down", |cluster| cluster.node_status("c1") == "down");
     let output = cluster.agent("s1").within(pannier_kit::program()).args(["operator", "upgrade", file]).output().expect("the command runs");
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("the servers will upgrade the remaining node"), "{output:?}");
@@ -243,6 +244,40 @@ fn a_node_is_upgraded_when_it_returns_and_in_the_stages_of_a_job() {
     let status = cluster.cli("s1", &["operator", "upgrade", "-status"]);
     assert!(status.lines().any(|line| ["c1", "pilot", "upgraded"].iter().all(|word| line.contains(word))), "{status}");
     assert!(!fs::read(&installed).expect("a program").ends_with(b"another build"));
+}
+
+#[test]
+fn a_new_leader_repeats_a_transfer_to_a_node_that_had_died_without_waiting_for_the_timeout() {
+    let Some(mut cluster) = Cluster::new("unconfirmed", &["s1", "c1"]) else { return };
+    let programs = tempfile::tempdir().expect("a directory");
+    let [old, new, installed] = ["old", "new", "c1/pannier"].map(|name| programs.path().join(name));
+    if !strip_into(&old) {
+        return;
+    }
+    fs::write(&new, [&fs::read(&old).expect("a program")[..], b"another build"].concat()).expect("a file");
+    install(&mut cluster, &old);
+    cluster.use_binary("s1", Some(new.clone()));
+    fs::set_permissions(&new, fs::Permissions::from_mode(0o755)).expect("its rights are set");
+    // The silent node must not become suspect before the transfer begins.
+    cluster.configure("server { min_heartbeat_ttl = \"200s\" }");
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1"]);
+    cluster.cli("s1", &["node", "hold", "-for", "1h", "-reason", "sale", "c1"]);
+    cluster.cli_refused("s1", &["operator", "upgrade", "-timeout", "1h", new.to_str().expect("UTF-8")]);
+    let status = |cluster: &Cluster| cluster.cli("s1", &["operator", "upgrade", "-status"]);
+    let size = |file: &Path| file.metadata().expect("a program").len();
+    let is_installed = || size(&installed) == size(&new);
+
+    cluster.signal("c1", "STOP");
+    cluster.cli("s1", &["node", "hold", "-end", "c1"]);
+    cluster.wait("the transfer", |cluster| status(cluster).contains("downloading"));
+    ["s1", "c1"].iter().for_each(|name| cluster.kill(name));
+    cluster.start("s1");
+    cluster.wait_voters(1);
+    cluster.start("c1");
+    cluster.wait("the next transfer", |_| installed.with_file_name(".pannier.arriving").exists() || is_installed());
+    cluster.wait("the node to be upgraded", |cluster| status(cluster).contains("= complete"));
+    assert!(fs::read(&installed).expect("a program").ends_with(b"another build"));
 }
 
 const STAGED_JOB: &str = r#"job "till" {

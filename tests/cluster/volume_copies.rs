@@ -31,8 +31,8 @@ fn restore_backup(ledger: &Ledger, node: &str) {
 }
 
 fn delete(ledger: &Ledger) {
-    ledger.must(&["job", "stop", "-detach", "store"]);
-    assert!(comes_true(|| ledger.attempt(&["volume", "delete", "-yes", "rows"]).is_ok()));
+    ledger.must(&["job", "stop", "-wait", "store"]);
+    ledger.must(&["volume", "delete", "-yes", "rows"]);
 }
 
 /// `scripts/soak-recovery` runs other seeds.
@@ -58,7 +58,11 @@ fn an_older_state_starts_no_task_on_an_outdated_copy_even_while_the_newer_one_is
     let older = ledger.list("/v1/volumes/copies").into_iter().find(|copy| copy["Path"] == outdated).unwrap();
     assert!(ledger.attempt(&["volume", "adopt", &text(&older["ID"])]).unwrap_err().contains("has newer data"));
     ledger.cluster.start(second);
-    assert!(comes_true(|| ledger.attempt(&["volume", "adopt", "rows"]).is_ok()));
+    let statistics = format!("/v1/client/stats?node_id={}", ledger.cluster.node_id(second));
+    ledger.cluster.wait("the node", |cluster| cluster.get(&statistics).is_object() && cluster.node_status(second) == "ready");
+    let is_live = |row: &Value| row["ClientStatus"] == "pending" || row["ClientStatus"] == "running";
+    assert!(comes_true(|| !ledger.list("/v1/allocations").iter().any(is_live)));
+    ledger.must(&["volume", "adopt", "rows"]);
     ledger.wait_for_writes();
 
     let left = &ledger.volume()["OtherCopies"][0];

@@ -33,8 +33,7 @@ impl Patroni {
         let programs = postgres()?;
         overlay_usr(&unpacked("patroni")?);
         let mut cluster = Cluster::new(test, &[&SERVERS[..], &["visitor"]].concat())?;
-        let heartbeats = "heartbeat_grace = \"10s\"\nmin_heartbeat_ttl = \"10s\"";
-        cluster.configure(&format!("server {{\nenabled = true\n{heartbeats}\n}}\nclient {{ enabled = true }}\ningress {{ enabled = true }}\nports {{ consul = 8500 }}"));
+        cluster.configure("server { enabled = true }\nclient { enabled = true }\ningress { enabled = true }\nports { consul = 8500 }");
         cluster.form();
         cluster.wait("the nodes", |cluster| SERVERS.iter().all(|name| cluster.node_status(name) == "ready"));
         cluster.cli("s1", &["var", "put", "nomad/jobs/patroni", &format!("password={PASSWORD}"), "replication_password=other"]);

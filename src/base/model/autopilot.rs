@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// How long an operation that needs a healthy server waits for it. A forwarded request times out after twice this time.
+pub const LATE_SERVER_WAIT: Duration = Duration::from_secs(15);
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutopilotConfig {
     /// Whether dead servers are removed automatically, as long as a quorum remains.

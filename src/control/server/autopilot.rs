@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use super::controller::{Controller, OnError, RoundError};
 use super::{Server, ServerError};
-use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::autopilot::{AutopilotConfig, LATE_SERVER_WAIT};
 use pannier_raft::{Multiplier, ServerProgress};
 use pannier_state::Command;
 use pannier_util::clock::Timestamp;
@@ -25,6 +25,9 @@ const MIN_CONTACT_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// A server is alive while it has answered the leader within this time.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The time in which the checks notice that a server has returned after a long absence.
+const RETURN_WAIT: Duration = Duration::from_secs(5);
 
 /// If a log write takes this long, the leader hands over the leadership.
 const SLOW_WRITE: Duration = Duration::from_secs(2);
@@ -52,8 +55,15 @@ impl HealthReport {
         !self.servers.is_empty() && voters().filter(|server| server.alive).count() * 2 <= voters().count()
     }
 
+    /// How long it is worth waiting for more healthy voters.
+    fn useful_wait(&self, now: Timestamp) -> Duration {
+        let missing = self.servers.iter().filter(|server| !server.healthy || !server.progress.voter);
+        let is_late = |server: &ServerHealth| server.alive || now.since(server.since) < LATE_SERVER_WAIT;
+        missing.map(|server| if is_late(server) { LATE_SERVER_WAIT } else { RETURN_WAIT }).max().unwrap_or_default()
+    }
+
     /// The healthy voter that is least behind the leader.
-    fn successor(&self) -> Option<&ServerProgress> {
+    pub fn successor(&self) -> Option<&ServerProgress> {
         let healthy = self.servers.iter().filter(|server| server.healthy).map(|server| &server.progress);
         healthy.filter(|progress| progress.voter && !progress.leader).max_by_key(|progress| progress.last_index)
     }
@@ -210,6 +220,19 @@ impl Server {
         if report.servers.is_empty() { Err(ServerError::NoLeader) } else { Ok(report) }
     }
 
+    /// Waits until the health of the servers is enough for an operation, because a second of silence already makes a server unhealthy.
+    /// Returns the last report after at most [`LATE_SERVER_WAIT`], also if it is not enough.
+    pub async fn await_health(&self, is_enough: impl Fn(&HealthReport) -> bool) -> Result<HealthReport, ServerError> {
+        let began = Instant::now();
+        loop {
+            let report = self.health()?;
+            if is_enough(&report) || began.elapsed() >= report.useful_wait(Timestamp::now()) {
+                return Ok(report);
+            }
+            tokio::time::sleep(TICK / 4).await;
+        }
+    }
+
     pub async fn set_autopilot_config(&self, config: AutopilotConfig, check_index: Option<u64>) -> Result<u64, ServerError> {
         Ok(self.propose(Command::SetAutopilotConfig { config, check_index }).await?.index)
     }
@@ -231,6 +254,17 @@ mod tests {
 
     fn step(autopilot: &mut Autopilot, servers: &[ServerProgress], seconds: i64) -> (HealthReport, Vec<u64>) {
         autopilot.step(servers.to_vec(), &AutopilotConfig::default(), at(seconds))
+    }
+
+    #[test]
+    fn operations_wait_longer_for_a_late_server_than_for_a_dead_one() {
+        let mut autopilot = Autopilot::default();
+        for (seconds, silence, expected) in
+            [(0, 0, Duration::ZERO), (5, 5, LATE_SERVER_WAIT), (30, 30, RETURN_WAIT), (40, 2, LATE_SERVER_WAIT)]
+        {
+            let (report, _) = step(&mut autopilot, &[server(1, Some(0)), server(2, Some(0)), server(3, Some(silence))], seconds);
+            assert_eq!(report.useful_wait(at(seconds)), expected, "after {seconds} s");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub mod changes;
 pub mod retry;
+pub mod servers;
 mod service;
 pub mod stop;
 mod watch;

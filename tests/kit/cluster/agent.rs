@@ -39,11 +39,12 @@ impl ClusterAgent {
         Remote(self.machine.namespaces.clone())
     }
 
-    pub(super) fn start(&mut self, more: &str, arguments: &[&str]) {
+    pub(super) fn start(&mut self, limits: &str, more: &str, arguments: &[&str]) {
         if !self.is_on() {
             self.machine.power_on();
         }
-        let files = [("agent.hcl", CONFIGURATION), ("more.hcl", more)].map(|(name, text)| {
+        let base = [CONFIGURATION, limits].concat();
+        let files = [("agent.hcl", base.as_str()), ("more.hcl", more)].map(|(name, text)| {
             let path = self.dir().join(name);
             fs::write(&path, text).expect("the configuration is written");
             path
@@ -86,10 +87,6 @@ impl ClusterAgent {
 
 const CONFIGURATION: &str = r#"
 log_level = "INFO"
-server {
-  heartbeat_grace   = "2s"
-  min_heartbeat_ttl = "2s"
-}
 plugin "raw_exec" {
   config {
     enabled = true

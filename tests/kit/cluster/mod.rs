@@ -1,4 +1,4 @@
-//! Runs an agent on each machine of a lab. The names of servers begin with `s`.
+//! Runs an agent on each machine of a lab. The names of servers begin with `s`. The agents have the product's time limits.
 //!
 //! ```text
 //! let Some(mut cluster) = Cluster::of_servers("loss", &["s1", "s2", "s3", "c1"]) else { return };
@@ -22,7 +22,6 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -30,7 +29,7 @@ use crate::lab::Lab;
 use crate::machine::Machine;
 use crate::preload::Preload;
 use crate::process::last_lines;
-use crate::wait::{TIMEOUT, comes_true, comes_true_within, poll};
+use crate::wait::{TIMEOUT, comes_true, poll};
 use crate::{crash, program};
 
 pub use agent::ClusterAgent;
@@ -44,6 +43,8 @@ pub struct Cluster {
     agents: BTreeMap<String, ClusterAgent>,
     /// A second configuration file for every agent.
     configuration: String,
+    /// The time limits that differ from the product's, as a part of the first configuration file.
+    limits: &'static str,
     preload: Option<Preload>,
     lab: Lab,
 }
@@ -51,7 +52,7 @@ pub struct Cluster {
 impl Cluster {
     /// The machines are on, and their agents do not run yet. See [`Lab::new`].
     pub fn new(test: &str, names: &[&str]) -> Option<Self> {
-        let mut cluster = Self { agents: BTreeMap::new(), configuration: String::new(), preload: None, lab: Lab::new(test)? };
+        let mut cluster = Self { agents: BTreeMap::new(), configuration: String::new(), limits: "", preload: None, lab: Lab::new(test)? };
         names.iter().for_each(|name| cluster.add(name));
         Some(cluster)
     }
@@ -160,9 +161,10 @@ impl Cluster {
         file.clone_into(&mut self.configuration);
     }
 
-    /// For a test in which no node is meant to go down: agents that start after this call tolerate a stall of the test's machine.
-    pub fn tolerate_stalls(&mut self) {
-        self.configure("server { heartbeat_grace = \"120s\" }");
+    /// Lets servers that start after this call declare a node down after 4 s instead of 20 s. Only a test about that time-out calls it,
+    /// because a busy machine can silence any node for so long.
+    pub fn shorten_heartbeats(&mut self) {
+        self.limits = "server {\n  min_heartbeat_ttl = \"2s\"\n  heartbeat_grace = \"2s\"\n}\n";
     }
 
     /// Sets the binary for the agent's next start. `None`: this build.
@@ -173,7 +175,7 @@ impl Cluster {
     /// Starts the agent with these arguments, and does not wait for it.
     pub fn launch(&mut self, name: &str, arguments: &[&str]) {
         let agent = self.agents.get_mut(name).expect("an agent of the cluster");
-        agent.start(&self.configuration, arguments);
+        agent.start(self.limits, &self.configuration, arguments);
     }
 
     /// Restarts a stopped agent, and first its machine if that is off. It no longer needs a token.
@@ -285,27 +287,11 @@ impl Cluster {
         text
     }
 
-    /// Runs a command that needs healthy servers, and repeats it while it is refused for that reason: a server counts as unhealthy after a
-    /// second of silence. Returns the output of all attempts, as an error if the last one has failed.
-    pub fn cli_when_healthy(&self, name: &str, arguments: &[&str]) -> Result<String, String> {
-        let mut all = String::new();
-        let has_succeeded = poll(TIMEOUT, || {
-            let output = crash::output(self.agent(name).within(program()).args(arguments));
-            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-            all += &text;
-            (output.status.success() || !text.contains(" is not healthy: ")).then_some(output.status.success())
-        });
-        if has_succeeded == Some(true) { Ok(all) } else { Err(all) }
-    }
-
-    /// Asks through the agent `name` until `heir` leads. Another server can win the election if the heir is slow.
+    /// Makes `heir` the leader, with a command on the machine `name`.
     pub fn transfer_leadership(&self, name: &str, heir: &str) {
         let address = format!("{}:4647", self.agent(heir).ip);
-        let leads = comes_true(|| {
-            self.cli(name, &["operator", "raft", "transfer-leadership", "-peer-address", &address]);
-            comes_true_within(Duration::from_secs(10), || self.get("/v1/status/leader") == address)
-        });
-        assert!(leads, "{heir} does not lead");
+        self.cli(name, &["operator", "raft", "transfer-leadership", "-peer-address", &address]);
+        assert!(comes_true(|| self.get("/v1/status/leader") == address), "{heir} does not lead");
     }
 
     /// Returns the first line of output of a command that does not end by itself.

@@ -95,12 +95,13 @@ impl History {
 }
 
 impl Ledger {
-    /// The job does not run yet. With `fakes_clocks`, see [`Cluster::preload`].
-    pub fn start(test: &str, fakes_clocks: bool) -> Option<Self> {
+    /// The job does not run yet. With `hastens_time`, clocks can be set, and a fault of a few seconds takes a node down.
+    pub fn start(test: &str, hastens_time: bool) -> Option<Self> {
         let mut cluster = Cluster::new(test, &["s1", "c1", "c2"]).filter(|_| can_run(&["busybox"]))?;
         let files = tempfile::tempdir().expect("a directory");
-        if fakes_clocks {
+        if hastens_time {
             cluster.preload();
+            cluster.shorten_heartbeats();
         }
         cluster.configure(&format!("client {{\n backup_dirs = [{:?}]\n}}\n", files.path()));
         cluster.bootstrap("s1");

@@ -14,20 +14,16 @@ use crate::client::{Client, Request};
 use crate::cluster::Cluster;
 use crate::http::Endpoint;
 use crate::site::{plain, site};
-use crate::wait::{TIMEOUT, comes_true, observe, poll};
+use crate::wait::{comes_true, observe};
 use crate::{crash, program};
 
 pub use random::run_seed;
 
 pub const MACHINES: [&str; 3] = ["s1", "s2", "s3"];
 
-/// The configuration of a machine with all three roles, and the default heartbeats.
+/// The configuration of a machine with all three roles.
 pub const MACHINE: &str = r#"
-server {
-  enabled           = true
-  heartbeat_grace   = "10s"
-  min_heartbeat_ttl = "10s"
-}
+server { enabled = true }
 client { enabled = true }
 ingress { enabled = true }
 "#;
@@ -80,12 +76,8 @@ impl Shop {
         if output.status.success() { Ok(text) } else { Err(text) }
     }
 
-    /// Repeats a command that is refused because a server was late.
     pub fn must(&self, arguments: &[&str]) -> String {
-        let is_final = |result: &Result<_, String>| !result.as_ref().is_err_and(|text| text.contains(" is not healthy: "));
-        poll(TIMEOUT, || Some(self.attempt(arguments)).filter(is_final))
-            .expect("healthy servers")
-            .unwrap_or_else(|text| panic!("{arguments:?}: {text}\n{}", self.report()))
+        self.attempt(arguments).unwrap_or_else(|text| panic!("{arguments:?}: {text}\n{}", self.report()))
     }
 
     /// Sends requests through a machine from the moment that it answers, as a load balancer would.

@@ -14,6 +14,7 @@ use crate::output::{note, print, print_json, show};
 use crate::style::printable;
 use crate::volumes::move_away;
 use crate::wait::retry::retry;
+use crate::wait::servers::hand_over;
 use pannier_client::Client;
 use pannier_model::node::MAINTENANCE;
 use pannier_util::go_duration;
@@ -22,7 +23,6 @@ use pannier_wire::types::node::{DrainSpec, Node, NodeDrainRequest};
 use pannier_wire::types::status::{Eligibility, NodeStatus};
 
 const PAUSE: Duration = Duration::from_secs(1);
-const HAND_OVER_CHECKS: u32 = 15;
 
 /// Move a node's work and volumes away, and wait until the machine can be switched off
 #[derive(Args)]
@@ -81,7 +81,7 @@ impl MaintenanceArgs {
         client.drain_node(&node.id, &drain).await?;
         let mut report = self.wait_until_ready(client, &node, limit).await?;
         if report.leader {
-            match hand_over(client, &node).await {
+            match hand_over(client, None).await {
                 Ok(()) => report.leader = false,
                 Err(error) => note(&format!("Warning: its server stays the leader, so the others will need an election: {error}")),
             }
@@ -151,18 +151,6 @@ impl MaintenanceArgs {
     fn say(&self, text: &str) -> io::Result<()> {
         if self.json { Ok(()) } else { print(text) }
     }
-}
-
-/// The leader answers before its successor is elected.
-async fn hand_over(client: &Client, node: &Node) -> anyhow::Result<()> {
-    client.transfer_leadership(None).await?;
-    for _ in 0..HAND_OVER_CHECKS {
-        tokio::time::sleep(PAUSE).await;
-        if client.node_maintenance(&node.id).await.is_ok_and(|report| !report.leader) {
-            return Ok(());
-        }
-    }
-    bail!("no other server has taken over")
 }
 
 fn lines(texts: &[String]) -> String {

@@ -6,6 +6,7 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::{note, print, print_json};
 use crate::table::Table;
+use crate::wait::servers::hand_over;
 
 #[derive(Subcommand)]
 pub enum RaftCommand {
@@ -126,7 +127,8 @@ pub struct TransferArgs {
 
 impl TransferArgs {
     async fn run(self) -> Outcome {
-        self.connection.open()?.client.transfer_leadership(self.server.parameter()).await?;
+        let session = self.connection.open()?;
+        hand_over(&session.client, self.server.parameter()).await?;
         print("The leader was asked to hand over\n")?;
         Ok(Exit::Ok)
     }

@@ -21,12 +21,18 @@ const RECORD_CHANGE: Duration = Duration::from_secs(10);
 
 impl Server {
     pub(crate) async fn check_maintenance(&self, id: NodeId) -> Result<MaintenanceReport, ServerError> {
-        let (state, servers, own_name) = (self.store().load(), self.health()?, self.config().name.to_string());
+        let own_name = self.config().name.to_string();
+        let keeps_quorum = |servers: &HealthReport| {
+            let state = self.store().load();
+            state.node(id).is_none_or(|node| quorum_obstacle(&state, node, servers, &own_name).is_none())
+        };
+        let servers = self.await_health(keeps_quorum).await?;
+        let state = self.store().load();
         let node = state.node(id).cloned().ok_or_else(|| ServerError::Invalid(vec![format!("there is no node {id}")]))?;
         let checked = blocking::run(move || {
             let is_leader = *node.name == *own_name && !state.is_replaced_node(&node);
             let (mut report, now) = (MaintenanceReport { is_leader, ..Default::default() }, Timestamp::now());
-            check_quorum(&state, &node, &servers, &own_name, &mut report);
+            report.obstacles.extend(quorum_obstacle(&state, &node, &servers, &own_name));
             check_ingress(&state, &node, &mut report);
             rehearsal::run(&state, &node, now, &mut report)?;
             report.pending = pending(&state, &node, now);
@@ -45,10 +51,10 @@ fn about(job: &JobKey, group: &str, text: &str) -> Finding {
 }
 
 /// The membership may have the name that the leader had before its last start.
-fn check_quorum(state: &State, node: &Node, servers: &HealthReport, leader: &str, report: &mut MaintenanceReport) {
+fn quorum_obstacle(state: &State, node: &Node, servers: &HealthReport, leader: &str) -> Option<Finding> {
     // The server of this name belongs to the newer machine.
     if state.is_replaced_node(node) {
-        return;
+        return None;
     }
     let voters = servers.servers.iter().filter(|server| server.progress.voter);
     let voters: Vec<_> =
@@ -64,10 +70,11 @@ fn check_quorum(state: &State, node: &Node, servers: &HealthReport, leader: &str
     // A replaced machine has two entries until the old one is removed, and neither is left.
     let own = voters.iter().filter(|(name, _)| **name == *node.name).count();
     let (all, left) = (voters.len(), voters.len() - absent.len() - own);
-    if own > 0 && left <= all / 2 {
-        let advice = if absent.is_empty() { "A cluster needs three servers for this".to_owned() } else { absent.join("; ") };
-        report.obstacles.push(general(format!("the servers would lose their quorum, with {left} of {all} voters left. {advice}")));
+    if own == 0 || left > all / 2 {
+        return None;
     }
+    let advice = if absent.is_empty() { "A cluster needs three servers for this".to_owned() } else { absent.join("; ") };
+    Some(general(format!("the servers would lose their quorum, with {left} of {all} voters left. {advice}")))
 }
 
 fn check_ingress(state: &State, node: &Node, report: &mut MaintenanceReport) {

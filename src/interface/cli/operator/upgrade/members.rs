@@ -6,6 +6,7 @@ use std::fmt;
 use anyhow::bail;
 use futures_util::future::join_all;
 
+use crate::wait::servers::await_health;
 use pannier_client::{Client, ClientError};
 use pannier_wire::KnownError;
 use pannier_wire::types::program::AgentProgram;
@@ -58,6 +59,12 @@ impl Member {
         client.autopilot_health().await.is_ok_and(leads)
     }
 
+    /// Whether the member has just started, and would still refuse a program.
+    pub async fn is_starting(&self, client: &Client) -> bool {
+        let (by, id) = self.address();
+        client.agent_program(by, id).await.is_ok_and(|program| !program.ready)
+    }
+
     /// Whether the member runs the program and is healthy.
     pub async fn is_upgraded(&self, client: &Client, checksum: &str) -> Result<bool, RolledBack> {
         let (by, id) = self.address();
@@ -81,7 +88,7 @@ pub struct RolledBack {
 /// Returns the followers, then the leader, then the nodes. An agent that is server and node counts as a server.
 /// `holds` describes the holds by the ids of their nodes.
 pub async fn all(client: &Client, checksum: &str, processor: &str, holds: &BTreeMap<String, String>) -> anyhow::Result<Vec<Member>> {
-    let health = client.autopilot_health().await?;
+    let health = await_health(client).await?;
     if let Some(server) = health.servers.iter().find(|server| !server.healthy) {
         bail!(
             "server {} is not healthy: look at `pannier operator autopilot health`, and upgrade when all servers are healthy. \

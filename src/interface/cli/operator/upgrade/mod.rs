@@ -22,7 +22,9 @@ use self::report::Report;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
+use crate::wait::servers::hand_over;
 use pannier_client::{Client, ClientError};
+use pannier_model::autopilot::LATE_SERVER_WAIT;
 use pannier_util::executable::{Checksum, HEAD, processor};
 use pannier_util::go_duration;
 use pannier_wire::types::agent_upgrade::{AgentUpgradeChange, AgentUpgradeRequest};
@@ -233,11 +235,15 @@ struct Upgrade {
 impl Upgrade {
     /// Sends the program to a member, and waits until the member is healthy again.
     async fn upgrade_member(&self, member: &Member) -> anyhow::Result<()> {
-        let begin = Instant::now();
+        let deadline = Instant::now() + LATE_SERVER_WAIT;
+        while member.is_starting(&self.client).await && Instant::now() < deadline {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         if member.kind != Kind::Node && member.is_leader(&self.client).await {
             // This avoids an election timeout. If the transfer fails, the servers elect a leader when the agent stops.
-            let _ = self.client.transfer_leadership(None).await;
+            let _ = hand_over(&self.client, None).await;
         }
+        let begin = Instant::now();
         self.report.step(member, "restarting", None)?;
         let (by, id) = member.address();
         let unanswered = match self.client.replace_program(by, id, self.program.content.clone(), &self.program.checksum).await {
