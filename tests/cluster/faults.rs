@@ -44,6 +44,22 @@ fn a_leader_that_is_held_up_is_replaced_and_whoever_asks_is_answered() {
 }
 
 #[test]
+fn a_write_that_is_repeated_through_another_agent_gets_the_response_of_a_dead_leader() {
+    let Some(mut cluster) = Cluster::of_servers("again", &["s1", "s2", "s3"]) else { return };
+    let leader = cluster.leader();
+    let others = cluster.other_servers(&leader);
+    let create_token = |cluster: &Cluster, through: &str| {
+        let headers = ["-s", "-H", &cluster.token_header(), "-H", "x-pannier-request-id: one"];
+        cluster.curl(through, &[&headers[..], &["-d", r#"{"Policies": ["read"]}"#, "http://127.0.0.1:4646/v1/acl/token"]].concat())
+    };
+    let first = create_token(&cluster, &others[0]);
+    assert!(first.contains("SecretID"), "{first}");
+    cluster.kill(&leader);
+    cluster.wait("another one to lead", |cluster| cluster.agent(&others[1]).register("afterwards", 0).0 == 200);
+    assert_eq!(create_token(&cluster, &others[1]), first);
+}
+
+#[test]
 fn the_smaller_side_of_a_partition_refuses_and_the_larger_goes_on() {
     let Some(mut cluster) = three_servers_with_a_job("part") else { return };
     if !can_filter() {
