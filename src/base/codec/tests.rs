@@ -188,13 +188,19 @@ fn what_a_newer_build_wrote_is_refused() {
     assert!(matches!(decode::<first::Item>(&bytes), Err(CodecError::Malformed { version: 4, .. })));
 }
 
+/// The checksum does not cover the version. Damage that turns it into another known one must not change the value.
 #[test]
-fn every_damaged_byte_is_noticed() {
+fn every_damaged_bit_is_noticed_or_harmless() {
     let bytes = item_in_envelope();
+    let item = decode::<first::Item>(&bytes).unwrap();
     for position in 0..bytes.len() {
-        let mut damaged = bytes.clone();
-        damaged[position] ^= 0x10;
-        assert!(decode::<first::Item>(&damaged).is_err(), "byte {position}");
+        for bit in 0..8 {
+            let mut damaged = bytes.clone();
+            damaged[position] ^= 1 << bit;
+            let is_other_known_version = position == 1 && level_of::<first::Item>(&damaged).is_ok();
+            let expected = is_other_known_version.then(|| item.clone());
+            assert_eq!(decode::<first::Item>(&damaged).ok(), expected, "byte {position}, bit {bit}");
+        }
         assert!(decode::<first::Item>(&bytes[..position]).is_err(), "length {position}");
     }
 }
