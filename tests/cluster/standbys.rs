@@ -1,5 +1,6 @@
 //! Volumes with a standby, under a writer that records each write after its sync. The record is on no machine's disk.
 
+mod projects;
 mod recovery;
 
 use std::fs;
@@ -25,6 +26,9 @@ while [ -z "$is_stopped" ]; do
   sleep 0.05
 done"#;
 
+/// Lets containers mount the directory of their record.
+const ALLOW_BINDS: &str = "plugin \"docker\" {\n config {\n volumes { enabled = true }\n }\n}\n";
+
 struct Site {
     cluster: Cluster,
     directory: TempDir,
@@ -39,7 +43,7 @@ impl Site {
         }
         let (mut cluster, directory) = (Cluster::new(test, &[servers, clients].concat())?, tempfile::tempdir().expect("a directory"));
         let roles = if clients.is_empty() { ["server { enabled = true }", "enabled = true"] } else { ["", ""] };
-        cluster.configure(&format!("{}\nclient {{\n{}\nbackup_dirs = [{:?}]\n}}\n", roles[0], roles[1], directory.path()));
+        cluster.configure(&format!("{}\nclient {{\n{}\nbackup_dirs = [{:?}]\n}}\n{ALLOW_BINDS}", roles[0], roles[1], directory.path()));
         if clients.is_empty() {
             cluster.form();
             cluster.wait("the nodes to be ready", |cluster| servers.iter().all(|name| cluster.node_status(name) == "ready"));
@@ -388,6 +392,35 @@ enum Act {
     PullCable,
 }
 
+impl Act {
+    const ALL: [Self; 6] = [Self::Switch, Self::Reboot, Self::KillAgent, Self::PauseAgent, Self::PowerCut, Self::PullCable];
+
+    /// Whether the machine stays away for long enough that a standby takes over.
+    fn is_outage(self) -> bool {
+        matches!(self, Self::PauseAgent | Self::PowerCut | Self::PullCable)
+    }
+
+    fn begin(self, cluster: &mut Cluster, machine: &str) {
+        match self {
+            Self::Switch => _ = cluster.cli(machine, &["volume", "failover", "data"]),
+            Self::Reboot => cluster.reboot(machine),
+            Self::KillAgent => cluster.kill(machine),
+            Self::PauseAgent => cluster.signal(machine, "STOP"),
+            Self::PowerCut => cluster.cut_power(machine),
+            Self::PullCable => cluster.cut_off(machine),
+        }
+    }
+
+    fn end(self, cluster: &mut Cluster, machine: &str) {
+        match self {
+            Self::Switch | Self::Reboot => {}
+            Self::KillAgent | Self::PowerCut => cluster.start(machine),
+            Self::PauseAgent => cluster.signal(machine, "CONT"),
+            Self::PullCable => cluster.heal(machine),
+        }
+    }
+}
+
 #[test]
 fn no_sequence_of_acts_and_faults_makes_two_writers_or_loses_more_than_the_last_seconds() {
     use Act::*;
@@ -403,7 +436,7 @@ fn no_sequence_of_acts_and_faults_makes_two_writers_or_loses_more_than_the_last_
     // A failover takes 40 s, so a step counts twice.
     for step in 0..steps.div_ceil(2) {
         if round.is_empty() {
-            round.extend([Switch, Reboot, KillAgent, PauseAgent, PowerCut, PullCable]);
+            round.extend(Act::ALL);
         }
         site.cluster.wait("healthy servers", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
         let (standby, old) = (site.wait_for_standby(), site.primary());
@@ -411,23 +444,11 @@ fn no_sequence_of_acts_and_faults_makes_two_writers_or_loses_more_than_the_last_
         let (act, machine) = (round.swap_remove(below(round.len())), [&old, &old, &standby][below(3)].clone());
         println!("seed {seed}, step {step}: {act:?} on {machine}, writer {old}, leader {}", site.cluster.leader());
         let (lost_before, writers_before, start) = (site.lost(), site.writers().len(), Timestamp::now());
-        let is_failover = machine == old && matches!(act, PauseAgent | PowerCut | PullCable);
-        match act {
-            Switch => _ = site.cluster.cli(&machine, &["volume", "failover", "data"]),
-            Reboot => site.cluster.reboot(&machine),
-            KillAgent => site.cluster.kill(&machine),
-            PauseAgent => site.cluster.signal(&machine, "STOP"),
-            PowerCut => site.cluster.cut_power(&machine),
-            PullCable => site.cluster.cut_off(&machine),
-        }
+        let is_failover = machine == old && act.is_outage();
+        act.begin(&mut site.cluster, &machine);
         let writer = if is_failover || act == Switch || (act == Reboot && machine == old) { &standby } else { &old };
         site.wait_for_writes(writer);
-        match act {
-            Switch | Reboot => {}
-            KillAgent | PowerCut => site.cluster.start(&machine),
-            PauseAgent => site.cluster.signal(&machine, "CONT"),
-            PullCable => site.cluster.heal(&machine),
-        }
+        act.end(&mut site.cluster, &machine);
         site.cluster.wait("the nodes", |cluster| SERVERS.iter().all(|name| cluster.node_status(name) == "ready"));
         site.wait_for_writes(writer);
 
