@@ -140,8 +140,7 @@ fn update(
             Difference::InPlace | Difference::Destructive => outdated.push(Arc::clone(allocation)),
         }
     }
-    // Instances that do not work are replaced first, because that interrupts nothing.
-    outdated.sort_by_key(|allocation| (allocation.runs_uninterrupted() && allocation.endpoints.passes_checks(), is_proven(allocation)));
+    order_for_replacement(&mut outdated);
     let capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
     changes.capacity = capacity;
     let now = outdated.len().min(capacity);
@@ -163,6 +162,11 @@ fn update(
         changes.places.push(Instance { previous, predecessor_action, must_move, only_on, ..Instance::new(index) });
     }
     outdated
+}
+
+/// Instances that do not work are replaced first, because that interrupts nothing.
+pub fn order_for_replacement(outdated: &mut [Arc<Allocation>]) {
+    outdated.sort_by_key(|allocation| (allocation.runs_uninterrupted() && allocation.endpoints.passes_checks(), is_proven(allocation)));
 }
 
 /// Whether an instance works as far as is known, whatever its version.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::allocation_state::{self, AllocationState};
 use super::changes::{GroupChanges, Instance, PredecessorAction, WaitingAllocation};
-use super::group::stopping;
+use super::group::{order_for_replacement, stopping};
 use super::replace::is_unfinished;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
@@ -42,7 +42,8 @@ pub fn reconcile(
         }
         nodes.sort_in(context, allocation, state, group, &rollout, comparison, placeability);
     }
-    let Nodes { mut changes, mut served, outdated, unsettled, is_unhealthy } = nodes;
+    let Nodes { mut changes, mut served, mut outdated, unsettled, is_unhealthy } = nodes;
+    order_for_replacement(&mut outdated);
 
     let canaries = rollout.canaries(outdated.len());
     // A node holds one instance, so a canary replaces an outdated instance.
