@@ -177,8 +177,12 @@ impl Scheduler {
             removed_groups::postpone_successors(view, &job, &allocations, &mut reconciled);
         }
         let may_remove = !awaits_downloads && (job.job_type == JobType::System || gate.is_none_or(|gate| gate.is_in_last_stage));
-        for (name, mut removed) in by_group.into_iter().filter(|_| may_remove) {
-            removed.retain(|row| context.has_turn(row));
+        for (name, mut removed) in by_group {
+            // An operation on a volume waits for the end of its users, whatever the update waits for.
+            removed.retain(|row| (may_remove && context.has_turn(row)) || context.displaced.contains(&row.id));
+            if removed.is_empty() {
+                continue;
+            }
             let serves =
                 |row: &Arc<Allocation>| attempt == Attempt::First && removed_groups::still_serves(&context, &decision, &reconciled, row);
             let (serving, removed): (Vec<_>, Vec<_>) = removed.into_iter().partition(serves);

@@ -10,13 +10,13 @@ use super::decision::{Decision, Reconciled};
 use super::packing::{Fleet, NodeOrd};
 use super::reconcile::{Context, Instance};
 use super::view::StateView;
-use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, NodeId, NodeStatus, ResourceRequest, TaskGroup, fit};
+use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, NodeId, NodeStatus, ResourceRequest, TaskGroup, fit};
 
 /// Whether an instance of a removed group goes on for now.
 pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconciled<'_>], row: &Allocation) -> bool {
     let has_succeeded = decision.deployment_updates.iter().any(|update| update.status == DeploymentStatus::Successful);
     let works = !row.is_terminal() && row.client_status == AllocClientStatus::Running && row.health() != Some(false) && !row.is_canary();
-    if decision.deployment.is_none() || has_succeeded || !works {
+    if decision.deployment.is_none() || has_succeeded || !works || is_superseded(context, groups, row.node_id) {
         return false;
     }
     let must_leave = row.desired_transition.migrate
@@ -27,6 +27,17 @@ pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconc
     let has_successor = context.job.groups.iter().any(|group| group.count > 0 && !group.run_once && earlier.group(&group.name).is_none());
     let mut starting = groups.iter().filter(|new| new.changes.places.iter().any(|place| place.spec.is_none()));
     has_successor && !starting.any(|new| new.group.takes_data_of(&earlier, &row.group) || share_static_port(new.group, removed))
+}
+
+/// A stage ends only when its nodes run nothing older. So there, an instance serves until the new ones on its own node are healthy.
+fn is_superseded(context: &Context<'_>, groups: &[Reconciled<'_>], node: NodeId) -> bool {
+    let is_ready = |Reconciled { changes, .. }: &Reconciled<'_>| {
+        let mut local = changes.keep.iter().filter(|row| row.node_id == node);
+        changes.places.iter().all(|place| place.only_on != Some(node))
+            && local.all(|row| row.job == context.reference && row.health() == Some(true))
+    };
+    let has_instance = |group: &Reconciled<'_>| group.changes.keep.iter().any(|row| row.node_id == node);
+    context.gate.is_some() && context.job.job_type == JobType::System && groups.iter().any(has_instance) && groups.iter().all(is_ready)
 }
 
 fn has_clients(group: &TaskGroup) -> bool {
