@@ -1,21 +1,43 @@
 //! Instances that share a volume run on one node, and the first of them chooses it. That choice has to suit the others, too.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::JobVolumes;
+use crate::StateView;
 use crate::feasibility::GroupProfile;
 use crate::packing::{Fleet, NodeOrd};
 use pannier_model::group::VolumeRequest;
+use pannier_model::plan::MIN_PRIORITY_GAP;
 use pannier_model::volume::MKDIR_PLUGIN;
-use pannier_model::{Job, JobType, MebiBytes, NodeId, ResourceRequest, TaskGroup, Text, fit};
+use pannier_model::{Allocation, Job, JobType, MebiBytes, NodeId, ResourceRequest, TaskGroup, Text, fit};
 
 /// Where a new volume of a group may be made.
 pub enum Sharing {
     /// Another volume of the same instances is on this node already.
     Node(NodeId),
     /// The node must have room for all instances and volumes, and suit all groups.
-    Room { requested: ResourceRequest, profiles: Vec<Arc<GroupProfile>> },
+    Room { requested: ResourceRequest, profiles: Vec<Arc<GroupProfile>>, preemptible: Preemptible },
+}
+
+/// The room that a job can make by preemption. It counts only if no node has enough without that.
+#[derive(Default)]
+pub struct Preemptible {
+    /// Empty if the job may not preempt.
+    by_node: BTreeMap<NodeId, ResourceRequest>,
+    is_needed: OnceLock<bool>,
+}
+
+impl Preemptible {
+    fn of(view: &dyn StateView, job: &Job) -> Self {
+        let limit = job.priority.checked_sub(MIN_PRIORITY_GAP).filter(|_| view.config().preempts(job.job_type));
+        let Some(limit) = limit else { return Self::default() };
+        let yields = |row: &Arc<Allocation>| !row.is_terminal() && view.job(&row.job.key).is_some_and(|other| other.priority <= limit);
+        let sum_on = |node| {
+            view.allocations_on_node(node).into_iter().filter(yields).map(|row| row.requested).fold(ResourceRequest::default(), fit::add)
+        };
+        Self { by_node: view.nodes().map(|node| (node.id, sum_on(node.id))).collect(), is_needed: OnceLock::new() }
+    }
 }
 
 impl Sharing {
@@ -38,15 +60,23 @@ impl Sharing {
             requested.disk += MebiBytes(if request.plugin() == MKDIR_PLUGIN { request.capacity.div_ceil(1 << 20) } else { 0 });
         }
         let requested = groups.iter().fold(requested, |sum, group| fit::add(sum, fit::times(group.requested(), group.count)));
-        Some(Self::Room { requested, profiles: groups.iter().filter_map(|group| volumes.profiles.get(&group.name)).cloned().collect() })
+        let profiles = groups.iter().filter_map(|group| volumes.profiles.get(&group.name)).cloned().collect();
+        Some(Self::Room { requested, profiles, preemptible: Preemptible::of(volumes.view, job) })
     }
 
     pub fn allows(&self, fleet: &Fleet, ord: NodeOrd) -> bool {
         match self {
             Self::Node(node) => fleet.node(ord).id == *node,
-            Self::Room { requested, profiles } => {
-                fleet.has_capacity(ord, fleet.effective_request(ord, *requested))
-                    && profiles.iter().all(|profile| profile.allows(fleet, ord, None))
+            Self::Room { requested, profiles, preemptible } => {
+                let fits = |ord, freed| {
+                    fleet.has_capacity(ord, fit::subtract(fleet.effective_request(ord, *requested), freed))
+                        && profiles.iter().all(|profile| profile.allows(fleet, ord, None))
+                };
+                let has_room = |ord| fleet.node(ord).is_placeable() && fits(ord, ResourceRequest::default());
+                let is_needed =
+                    preemptible.is_needed.get_or_init(|| !preemptible.by_node.keys().filter_map(|id| fleet.ord(*id)).any(has_room));
+                let freed = preemptible.by_node.get(&fleet.node(ord).id).filter(|_| *is_needed);
+                fits(ord, freed.copied().unwrap_or_default())
             }
         }
     }
