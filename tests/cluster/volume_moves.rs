@@ -44,6 +44,10 @@ EOF
 
 /// A cluster whose node `c1` runs the job.
 fn start(test: &str) -> Option<Cluster> {
+    start_with(test, JOB)
+}
+
+fn start_with(test: &str, job: &str) -> Option<Cluster> {
     if Command::new("sqlite3").arg("-version").output().is_err() {
         pannier::util::skipped::skipped("moves of a database need sqlite3");
         return None;
@@ -54,7 +58,7 @@ fn start(test: &str) -> Option<Cluster> {
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     let file = cluster.agent("s1").data_dir().with_file_name("db.nomad.hcl");
-    fs::write(&file, JOB).expect("a file");
+    fs::write(&file, job).expect("a file");
     cluster.cli("s1", &["job", "run", "-detach", file.to_str().expect("UTF-8")]);
     wait_for_rows(&mut cluster, "c1");
     cluster.join_clients(&["c2"]);
@@ -234,4 +238,25 @@ fn instances_stay_until_their_next_node_has_downloaded() {
     fs::write(&page, "content").expect("a file");
     cluster.cli("s1", &["volume", "move", "db", "c2"]);
     cluster.wait("both instances on the other node", |cluster| runs_on(cluster, &target));
+}
+
+#[test]
+fn a_move_lets_a_poststop_task_run_and_takes_its_files_along() {
+    let poststop = r#"task "last" {
+      driver = "exec"
+      lifecycle { hook = "poststop" }
+      volume_mount {
+        volume      = "v"
+        destination = "/data"
+      }
+      config {
+        command = "/bin/touch"
+        args    = ["/data/closed"]
+      }
+    }
+    task "t" {"#;
+    let Some(mut cluster) = start_with("volpoststop", &JOB.replace(r#"task "t" {"#, poststop)) else { return };
+    cluster.cli("s1", &["volume", "move", "-detach", "db", "c2"]);
+    verify(&mut cluster, "c2");
+    assert!(copies(&cluster, "c2")[0].join("closed").exists());
 }

@@ -12,21 +12,17 @@ use pannier_auth::Secret;
 use pannier_model::NodeStatus;
 use pannier_model::boot::BootClaim;
 use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
-use pannier_raft::{MembershipError, Raft};
+use pannier_raft::{MembershipError, Raft, ServerMember};
 use pannier_rpc::{Caller, Channel, LinkError, RpcError};
 use pannier_server::{Server, ServerError};
 use pannier_state::Rejection;
 use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsError, VALIDITY, is_issued_by, public_key_digest_of_request};
-use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
 use pannier_util::sync::lock;
 
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A server that has not heard from the leader for this long announces itself.
-const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Admits members and renews their certificates.
 pub struct Membership {
@@ -109,7 +105,7 @@ impl Membership {
 
     /// Whether this server leads, or has recently heard from the leader.
     pub fn is_in_touch(&self) -> bool {
-        is_in_touch(self.server.raft())
+        self.server.raft().is_in_touch()
     }
 
     /// Records a server's address, and adds the server to the group if it is new.
@@ -208,12 +204,7 @@ impl Membership {
     }
 }
 
-fn is_in_touch(raft: &Raft) -> bool {
-    raft.is_leader() || raft.last_contact().is_some_and(|age| age < raft.multiplier().scale(LEADER_CONTACT_TIMEOUT))
-}
-
-/// Announces this server's address until the leader has recorded it. Announces it again when the leader stops sending messages: this server
-/// may have been removed from the group while it was down or unreachable, and its own log does not show that.
+/// Announces this server's address whenever [`Raft::keep_announced`] asks for that.
 pub async fn announce(
     raft: Raft,
     dial: impl Fn(&str) -> Channel,
@@ -222,17 +213,9 @@ pub async fn announce(
     addresses: Arc<Addresses>,
     clone_check: Option<Arc<CloneCheck>>,
 ) {
-    let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
-    loop {
-        let members = raft.members();
-        addresses.follow(members.iter().map(|member| (member.id, member.address.clone())));
-        let is_known = members.iter().any(|member| member.id == announcement.id && member.address == announcement.address);
-        if is_known && is_in_touch(&raft) {
-            backoff.reset();
-            tokio::time::sleep(LEADER_CONTACT_TIMEOUT).await;
-            continue;
-        }
-        let others = members.into_iter().filter(|member| member.id != announcement.id);
+    let follow = |members: &[ServerMember]| addresses.follow(members.iter().map(|member| (member.id, member.address.clone())));
+    let send = || async {
+        let others = raft.members().into_iter().filter(|member| member.id != announcement.id);
         let known = others.map(|member| addresses.of(member.id, &member.address));
         for address in known.chain(servers.iter().cloned()) {
             let channel = dial(&address);
@@ -247,8 +230,8 @@ pub async fn announce(
                 Err(error) => tracing::debug!(server = channel.address(), %error, "could not announce this server"),
             }
         }
-        tokio::time::sleep(backoff.next_delay()).await;
-    }
+    };
+    raft.keep_announced(&announcement.address, follow, send).await;
 }
 
 /// The addresses in a certificate: those that the machine named, and the one that it connected from.

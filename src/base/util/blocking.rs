@@ -21,6 +21,7 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     if is_one_thread() { work() } else { tokio::task::block_in_place(work) }
 }
 
-fn is_one_thread() -> bool {
+/// Whether the current runtime is single-threaded. Work that it runs in place must not wait for one of its tasks.
+pub fn is_one_thread() -> bool {
     Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::CurrentThread)
 }

@@ -13,6 +13,7 @@
 //! Acknowledged requests are on the disks of a quorum. After a restart a server restores its state from the newest snapshot and the log
 //! after it. A server that can no longer write its log stops ([`Raft::fatal`]).
 
+mod announcement;
 mod compaction;
 mod config;
 mod early_election;

@@ -223,8 +223,12 @@ impl AllocNetworks {
     /// Touches nothing yet. Also returns why allocations cannot have networks of their own on this machine; `None`: they can.
     pub async fn new(config: &NodeConfig, node: NodeId, link: Arc<dyn NodeLink>, followed: Arc<FollowedData>) -> (Self, Option<String>) {
         let manager = NetworkManager::new(config.bridge.clone());
-        let support = manager.check().await;
-        let missing = support.as_ref().err().map(ToString::to_string);
+        let support = if config.host.has_processes() {
+            manager.check().await.map_err(|error| error.to_string())
+        } else {
+            Err("its tasks are simulated".to_owned())
+        };
+        let missing = support.as_ref().err().cloned();
         let lacks_nft = support.is_ok_and(|nft| nft != NftSupport::Full);
         let unavailable = missing.clone().or_else(|| lacks_nft.then(|| NetworkError::ClusterNeedsNft.to_string()));
         let cluster = ClusterNetwork::new(config, node, link, manager.cluster(), unavailable);

@@ -11,6 +11,7 @@ use ipnet::IpNet;
 
 use crate::devices::CDI_DIRS;
 use crate::garbage::GarbageOptions;
+use crate::host::{Host, Linux};
 use crate::offline_cache::OfflineCacheOptions;
 use pannier_artifacts::ArtifactOptions;
 use pannier_model::node::DEFAULT_HTTP_PORT;
@@ -77,6 +78,7 @@ pub struct NodeConfig {
     pub backup_dirs: Vec<PathBuf>,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
     pub cgroup_parent: Text,
+    pub host: Arc<dyn Host>,
 }
 
 /// The services that the agent offers inside each network on the bridge. Both calls can be repeated.
@@ -121,6 +123,7 @@ impl NodeConfig {
             bridge: NetworkConfig::new(data_dir.join("client/network")),
             network_services: None,
             helper_cgroup: None,
+            host: Arc::new(Linux),
             volumes_dir: data_dir.join("host_volumes"),
             volume_plugin_dir: data_dir.join("host_volume_plugins"),
             data_dir,

@@ -18,6 +18,7 @@ use super::runners::Runners;
 use super::shared::Shared;
 use pannier_isolation::disk_quota::Project;
 use pannier_model::MebiBytes;
+use pannier_util::blocking;
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -69,7 +70,7 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
             let directory = AllocDir::new(&root, id).root().to_owned();
             let is_held = Project::of_directory(&directory).is_some();
             directories.push(directory);
-            if let Ok(used) = tokio::task::spawn_blocking(move || used(directories)).await {
+            if let Ok(used) = blocking::run(move || used(directories)).await {
                 handle.send(AllocMessage::DiskUsage { used, limit, is_held, is_low: is_low(&root) });
             }
         }

@@ -13,6 +13,7 @@ use pannier_model::AllocId;
 use pannier_model::event_kind::DISK_LOST_MESSAGE;
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::EventSink;
+use pannier_util::blocking;
 
 /// The type of the event for data that does not arrive.
 const MIGRATION_FAILED: &str = "Migration Failed";
@@ -42,12 +43,12 @@ pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, ev
     {
         let (project, dirs) = (Project::of(assignment.allocation.id.0), dirs.clone());
         let size = group.ephemeral_disk.size.0 << 20;
-        let limited = tokio::task::spawn_blocking(move || {
+        let limited = blocking::run(move || {
             dirs.create()?;
             project.limit(dirs.root(), size)
         });
         // Without a limit in the kernel, [`super::disk_watch`] enforces it.
-        if let Err(error) = limited.await.map_err(io::Error::other).flatten() {
+        if let Err(error) = limited.await.flatten() {
             tracing::warn!(alloc = %assignment.allocation.id, %error, "cannot set a disk quota for the allocation: its disk usage is only monitored");
         }
     }
@@ -76,8 +77,8 @@ async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, even
     let migrates = assignment.job.group(&assignment.allocation.group).is_some_and(|group| group.ephemeral_disk.migrate);
     let inherited = if from.root().exists() {
         let (to, assignment) = (dirs.clone(), assignment.clone());
-        let moved = tokio::task::spawn_blocking(move || take_over(&from, &to, &assignment)).await;
-        moved.map_err(io::Error::other).flatten().map(drop).map_err(|error| error.to_string())
+        let moved = blocking::run(move || take_over(&from, &to, &assignment)).await;
+        moved.flatten().map(drop).map_err(|error| error.to_string())
     } else if migrates {
         remote_disk::fetch(shared, predecessor, assignment, dirs).await
     } else {

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -60,14 +61,16 @@ pub struct JournalledAllocation {
     pub tasks: BTreeMap<Text, TaskRecord>,
 }
 
-enum Write {
+pub enum Write {
     Put(Vec<u8>, Vec<u8>),
-    Remove(AllocId),
+    Delete(Vec<u8>),
+    DeleteRange(Range<Vec<u8>>),
 }
 
-struct Request {
-    writes: Vec<Write>,
-    done: oneshot::Sender<Result<(), JournalError>>,
+/// Writes that reach the disk together or not at all.
+pub struct Request {
+    pub writes: Vec<Write>,
+    pub done: oneshot::Sender<Result<(), JournalError>>,
 }
 
 /// Handle to the writer thread. Closed by [`Journal::close`].
@@ -105,6 +108,11 @@ impl Journal {
         Ok((journal, entries))
     }
 
+    /// A journal whose writes go to the receiver of `requests` instead of RocksDB.
+    pub fn served_by(requests: mpsc::UnboundedSender<Request>) -> Self {
+        Self { requests: std::sync::Mutex::new(Some(requests)), thread: Default::default(), is_frozen: AtomicBool::new(false) }
+    }
+
     /// What changed of an allocation: its assignment, if it did, and tasks. On disk, all or none, when it returns.
     pub async fn put(&self, alloc: AllocId, assignment: Option<&Assignment>, tasks: &[(Text, TaskRecord)]) -> Result<(), JournalError> {
         let mut writes = Vec::with_capacity(tasks.len() + 1);
@@ -119,7 +127,10 @@ impl Journal {
 
     /// Forgets an allocation and its tasks.
     pub async fn remove(&self, alloc: AllocId) -> Result<(), JournalError> {
-        self.write(vec![Write::Remove(alloc)]).await
+        let mut end = task_key(alloc, "");
+        // Above every task name: the byte 0xff does not occur in UTF-8.
+        end.push(0xff);
+        self.write(vec![Write::Delete(assignment_key(alloc)), Write::DeleteRange(task_key(alloc, "")..end)]).await
     }
 
     /// From now on, what is written changes nothing.
@@ -190,19 +201,24 @@ fn open(path: &Path) -> Result<(DB, Vec<JournalledAllocation>), JournalError> {
     options.set_stats_persist_period_sec(0);
     options.set_max_total_wal_size(16 << 20);
     let db = DB::open(&options, path).map_err(|error| classify(path, &error))?;
-    let entries = read_all(&db, path)?;
+    let records = db.iterator(IteratorMode::Start).map(|record| record.map_err(|error| classify(path, &error)));
+    let entries = read_all(records, path)?;
     Ok((db, entries))
 }
 
-fn read_all(db: &DB, path: &Path) -> Result<Vec<JournalledAllocation>, JournalError> {
+/// Decodes the keys and values of a journal, which come in the order of their keys.
+pub fn read_all(
+    records: impl Iterator<Item = Result<(Box<[u8]>, Box<[u8]>), JournalError>>,
+    path: &Path,
+) -> Result<Vec<JournalledAllocation>, JournalError> {
     let mut found: BTreeMap<AllocId, JournalledAllocation> = BTreeMap::new();
     let corrupt = |key: &[u8], problem: &dyn std::fmt::Display| JournalError::Corrupt {
         path: path.to_owned(),
         problem: format!("record {}: {problem}", String::from_utf8_lossy(key).escape_debug()),
     };
     // Assignments ('a') sort before tasks ('t').
-    for entry in db.iterator(IteratorMode::Start) {
-        let (key, value) = entry.map_err(|error| classify(path, &error))?;
+    for record in records {
+        let (key, value) = record?;
         let Some((kind, rest)) = key.split_first() else {
             return Err(corrupt(&key, &"its key is empty"));
         };
@@ -236,7 +252,8 @@ fn serve(db: &DB, path: &Path, mut queue: mpsc::UnboundedReceiver<Request>) {
         for write in group.iter().flat_map(|request| &request.writes) {
             match write {
                 Write::Put(key, value) => batch.put(key, value),
-                Write::Remove(alloc) => remove(&mut batch, *alloc),
+                Write::Delete(key) => batch.delete(key),
+                Write::DeleteRange(keys) => batch.delete_range(&keys.start, &keys.end),
             }
         }
         let result = db.write_opt(batch, &options).map_err(|error| classify(path, &error));
@@ -245,14 +262,6 @@ fn serve(db: &DB, path: &Path, mut queue: mpsc::UnboundedReceiver<Request>) {
         }
     }
     // Dropping the database flushes and closes it.
-}
-
-fn remove(batch: &mut WriteBatch, alloc: AllocId) {
-    batch.delete(assignment_key(alloc));
-    let mut end = task_key(alloc, "");
-    // Above every task name: the byte 0xff does not occur in UTF-8.
-    end.push(0xff);
-    batch.delete_range(task_key(alloc, ""), end);
 }
 
 /// Makes an error that an operator can act on.

@@ -15,6 +15,7 @@ use super::identity::write_durably;
 use super::runners::Runners;
 use super::shared::Shared;
 use pannier_rpc::Assignment;
+use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::sync::lock;
 
@@ -86,7 +87,7 @@ async fn store(shared: &Arc<Shared>, shortest_time: Option<Duration>) {
         return;
     }
     let shared = Arc::clone(shared);
-    let _ = tokio::task::spawn_blocking(move || shared.last_contact.write(at)).await;
+    let _ = blocking::run(move || shared.last_contact.write(at)).await;
 }
 
 fn disconnect_time(assignment: &Assignment) -> Option<Duration> {

@@ -37,6 +37,7 @@ pub mod fingerprint;
 mod followed_data;
 mod garbage;
 mod handle;
+pub mod host;
 mod identity;
 pub mod interpolate;
 pub mod journal;

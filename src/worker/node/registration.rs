@@ -14,6 +14,7 @@ use pannier_rpc::node_link::CONTEST_INTERVAL;
 use pannier_rpc::{HeartbeatReply, LinkError, NodeLink};
 use pannier_runtime::lease;
 use pannier_util::backoff::Backoff;
+use pannier_util::blocking;
 
 const RETRY_BASE: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
@@ -141,7 +142,7 @@ impl Registration {
 
     async fn facts_changed(&self) -> bool {
         let shared = Arc::clone(&self.shared);
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = blocking::run(move || {
             let before = shared.node.load_full();
             let mut now = fingerprint::refresh(&before, &shared.config, &shared.runtime.drivers());
             shared.networks.update_facts(&mut now);

@@ -19,6 +19,7 @@ use super::shared::Shared;
 use super::transfer::{self, DataStream, NoData};
 use pannier_model::AllocId;
 use pannier_rpc::Assignment;
+use pannier_util::blocking;
 use pannier_volumes::copy::{self, Pass, Rules};
 
 /// A node that is unreachable for this long counts as lost, with its data. A node that only reconnects to another server is back sooner.
@@ -47,13 +48,13 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
         let stream = ask(shared, predecessor).await?;
         if let Err(reason) = receive(shared, stream, &incoming, RULES).await {
             // The disk may be full. If this fails too, the next agent removes the directory.
-            let _ = tokio::task::spawn_blocking(move || incoming.partial().remove()).await;
+            let _ = blocking::run(move || incoming.partial().remove()).await;
             return Err(reason);
         }
     }
     let (to, assignment) = (dirs.clone(), assignment.clone());
-    let moved = tokio::task::spawn_blocking(move || take_over(&incoming, &to, &assignment).and_then(|_| incoming.remove()));
-    moved.await.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
+    let moved = blocking::run(move || take_over(&incoming, &to, &assignment).and_then(|_| incoming.remove()));
+    moved.await.flatten().map_err(|error| error.to_string())
 }
 
 pub async fn ask(shared: &Shared, alloc: AllocId) -> Result<DataStream, String> {

@@ -18,6 +18,7 @@ use super::reboot;
 use super::shared::Shared;
 use pannier_model::{AllocId, Allocation, Node};
 use pannier_rpc::Assignment;
+use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::heap;
 use pannier_util::sync::lock;
@@ -86,7 +87,7 @@ impl Runners {
                 Err(error) => tracing::warn!(alloc = %ended.allocation.id, %error, "cannot set aside the volumes of the image"),
             }
         };
-        let _ = tokio::task::spawn_blocking(pass_on).await;
+        let _ = blocking::run(pass_on).await;
     }
 
     /// Replaces an idle runner by its record, unless it has a new message. [`Self::send`] holds the same lock, so no message is lost.

@@ -20,7 +20,6 @@ use super::followed_data::FollowedData;
 use super::garbage;
 use super::handle::NodeHandle;
 use super::identity;
-use super::journal::Journal;
 use super::kept_disks::KeptDisks;
 use super::last_contact::{self, LastContact};
 use super::logs::{LogState, Logs};
@@ -56,7 +55,7 @@ impl Node {
     ) -> Result<NodeHandle, NodeError> {
         make_directories(&config)?;
         let id = identity::load_or_create(&config.client_dir())?;
-        let (journal, entries) = Journal::open(config.client_dir().join("journal")).await?;
+        let (journal, entries) = config.host.open_journal(config.client_dir().join("journal")).await?;
         let (networks, no_networks) = AllocNetworks::new(&config, id, Arc::clone(&link), Arc::clone(&followed)).await;
         let mut node = fingerprint::fingerprint(&config, id, &runtime.drivers());
         volumes::fingerprint(&config, &mut node).await;
@@ -151,7 +150,11 @@ impl Node {
                     reporting.reports.run(id, link, &forgotten).await;
                 }
             }),
-            OwnedTask::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
+            OwnedTask::spawn(async move {
+                if watching.config.host.has_processes() {
+                    watching.networks.watch(&watching.facts_changed).await;
+                }
+            }),
             OwnedTask::spawn(Arc::clone(&shared.networks.cluster).run()),
             OwnedTask::spawn({
                 let (cluster, runners) = (Arc::clone(&shared.networks.cluster), Arc::clone(&runners));

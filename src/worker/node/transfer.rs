@@ -1,20 +1,25 @@
 //! Connects the blocking copier to the streams between nodes. Volumes and `ephemeral_disk` use it.
+//!
+//! The single-threaded runtime of a simulation keeps a whole pass in memory instead, so that it needs no other thread.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek as _, Write};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use futures_util::StreamExt as _;
+use futures_util::TryStreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use tokio::sync::mpsc;
 
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, NodeId, VolumeId};
+use pannier_util::blocking;
 use pannier_volumes::copy::{self, CopyError, Progress, Received, Rules};
 
 /// How many pieces of a stream wait for the disk.
@@ -54,6 +59,12 @@ pub trait OtherNodes: Send + Sync + 'static {
 
 /// Returns a pipe with what `write` writes on another thread. That gets an error when the pipe is closed.
 pub fn piped(write: impl FnOnce(&mut dyn Write) + Send + 'static) -> io::Result<File> {
+    if blocking::is_one_thread() {
+        let mut file = File::from(memfd_create("pass", MFdFlags::MFD_CLOEXEC)?);
+        write(&mut file);
+        file.rewind()?;
+        return Ok(file);
+    }
     let (reading, mut writing) = io::pipe()?;
     tokio::task::spawn_blocking(move || write(&mut writing));
     Ok(File::from(OwnedFd::from(reading)))
@@ -67,6 +78,11 @@ pub async fn receive(
     rules: Rules,
     mut on_progress: Box<dyn FnMut(Progress) + Send>,
 ) -> Result<Received, CopyError> {
+    if blocking::is_one_thread() {
+        let whole = tokio::time::timeout(STALL_TIMEOUT, stream.try_collect::<Vec<Bytes>>()).await;
+        let pieces = whole.unwrap_or_else(|late| Err(late.into())).map_err(CopyError::Interrupted)?;
+        return copy::receive(&mut pieces.concat().as_slice(), &root, rules, &mut *on_progress);
+    }
     let mut stream = stream.fuse();
     let (queue, pieces) = mpsc::channel(QUEUE_LENGTH);
     let mut reader = QueueReader { pieces, current: Bytes::new() };

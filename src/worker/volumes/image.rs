@@ -5,18 +5,17 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
-use std::io;
-use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex};
 
-use rustix::fs::{FallocateFlags, IFlags, StatVfsMountFlags, fallocate, ioctl_setflags, major, statvfs};
+use rustix::fs::{IFlags, StatVfsMountFlags, ioctl_setflags, major, statvfs};
 
 use crate::btrfs::{self, run};
 use crate::error::{VolumeError, failed};
 use crate::store::{make, names, sync};
+use crate::system::system;
 use pannier_util::errors::OrLog as _;
 use pannier_util::random::random_u128;
 use pannier_util::sync::lock;
@@ -31,9 +30,6 @@ const MOST_FREE: u64 = 4096 * MIB;
 /// An image leaves this much of its disk to others.
 const RESERVE: u64 = 512 * MIB;
 const LEAST_STEP: u64 = 32 * MIB;
-
-/// The inode number of the top directory of every subvolume.
-const SUBVOLUME_INODE: u64 = 256;
 
 /// Where the first superblock has the UUID of the file system.
 const UUID_OFFSET: u64 = 0x1_0020;
@@ -75,7 +71,7 @@ impl Image {
     }
 
     pub fn is_mounted(&self) -> bool {
-        fs::metadata(&self.directory).ok().zip(fs::metadata(self.parent()).ok()).is_some_and(|(own, above)| own.dev() != above.dev())
+        system().is_mount_point(&self.directory)
     }
 
     /// Btrfs becomes read-only after an error of its disk.
@@ -105,13 +101,13 @@ impl Image {
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(failed("create", path))?;
         // Only a disk with Btrfs knows this flag, and would otherwise copy each block that changes.
         let _ = ioctl_setflags(&file, IFlags::NOCOW);
-        allocate(&file, 0..size).map_err(failed("create", path))?;
+        system().allocate(&file, 0..size).map_err(failed("create", path))?;
         // With data and metadata mixed, neither runs out while the other has room.
         run(
             "mkfs.btrfs",
             ["--quiet", "--mixed", "--nodiscard", "-m", "single", "-d", "single"].map(OsStr::new).into_iter().chain([path.as_os_str()]),
         )?;
-        allocate(&file, 0..size).map_err(failed("write", path))
+        system().allocate(&file, 0..size).map_err(failed("write", path))
     }
 
     /// Mounts the image, unless it is mounted and works.
@@ -167,8 +163,8 @@ impl Image {
 
     /// `None` if it is not mounted.
     pub fn device(&self) -> Option<Device> {
+        let mut file_systems = system().file_systems()?;
         let file = fs::canonicalize(self.file()).ok()?;
-        let mut file_systems: Vec<PathBuf> = fs::read_dir("/sys/fs/btrfs").ok()?.flatten().map(|entry| entry.path()).collect();
         // An agent in another mount namespace may have an image with the same path. The kernel gives a mounted clone another UUID.
         let mut uuid = [0; 16];
         File::open(&file).and_then(|file| file.read_exact_at(&mut uuid, UUID_OFFSET)).or_log();
@@ -202,7 +198,7 @@ impl Image {
         // The file is longer than its file system if the last attempt has failed.
         let size = statvfs(&self.directory).map_or(found.len(), |own| own.f_blocks * own.f_frsize);
         let start = if has_holes { 0 } else { found.len() };
-        allocate(&file, start..found.len().max(size + step)).map_err(failed("enlarge", &path))?;
+        system().allocate(&file, start..found.len().max(size + step)).map_err(failed("enlarge", &path))?;
         if step > 0 {
             run("losetup", [Path::new("--set-capacity"), &device.path])?;
             run("btrfs", ["filesystem", "resize", "max"].map(OsStr::new).into_iter().chain([self.directory.as_os_str()]))?;
@@ -225,7 +221,7 @@ impl Image {
 
     /// Whether the image works and has this subvolume. An image that has failed loses its newest changes.
     pub fn has_subvolume(&self, path: &Path) -> bool {
-        self.is_writable() && fs::symlink_metadata(path).is_ok_and(|found| found.ino() == SUBVOLUME_INODE)
+        self.is_writable() && system().is_subvolume(path)
     }
 
     fn room(&self) -> Result<u64, VolumeError> {
@@ -238,13 +234,5 @@ impl Image {
 }
 
 fn available(path: &Path) -> Result<u64, VolumeError> {
-    statvfs(path).map(|found| found.f_bavail * found.f_frsize).map_err(|error| failed("read", path)(error.into()))
-}
-
-/// In pieces, because XFS needs free space also for what is allocated already.
-fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
-    for start in range.clone().step_by(LEAST_FREE as usize) {
-        fallocate(file, FallocateFlags::empty(), start, LEAST_FREE.min(range.end - start))?;
-    }
-    file.sync_all()
+    system().available(path).map_err(failed("read", path))
 }

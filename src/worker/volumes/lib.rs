@@ -14,6 +14,7 @@ pub mod plugin;
 mod received;
 mod relocation;
 mod store;
+pub mod system;
 #[cfg(test)]
 mod tests;
 pub mod usage;

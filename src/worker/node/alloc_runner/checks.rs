@@ -8,13 +8,12 @@ use super::endpoints::RunningService;
 use super::handle::AllocMessage;
 use super::runner::AllocRunner;
 use crate::checks::machine::Thresholds;
-use crate::checks::probe::run_probe;
 use crate::checks::spec::Source;
 use crate::checks::{CheckMachine, CheckSpec, Finding, OnUpdate, Probe};
 use crate::interpolate::Interpolation;
 use crate::task_runner::{TaskInput, event};
 use pannier_model::endpoint::ServiceStatus;
-use pannier_model::{TaskGroup, Text};
+use pannier_model::{TaskGroup, TaskRunState, Text};
 use pannier_runtime::launch::HealthPlan;
 use pannier_util::clock::Timestamp;
 
@@ -180,6 +179,13 @@ impl AllocRunner {
         self.restart_unhealthy(now);
     }
 
+    /// See [`Checks::satisfied_since`]. A task that is being stopped for a restart has no checks, which must not pass for their success.
+    pub(super) fn checks_satisfied_since(&self) -> Option<Timestamp> {
+        let mut machines = self.tasks.slots.values().map(|slot| &slot.machine);
+        let is_stopping = machines.any(|machine| machine.state().state == TaskRunState::Running && !machine.is_running());
+        self.checks.satisfied_since().filter(|_| !is_stopping)
+    }
+
     fn wanted_checks(&self) -> BTreeMap<CheckKey, DesiredCheck> {
         let mut wanted = BTreeMap::new();
         let Some(group) = self.group().filter(|_| self.stop.is_none()) else { return wanted };
@@ -223,10 +229,10 @@ impl AllocRunner {
                 _ => None,
             };
             let task = task.and_then(|slot| slot.handle.clone());
-            let (probe, timeout) = (check.spec.probe.clone(), check.spec.timeout);
+            let probing = self.shared.config.host.probe(check.spec.probe.clone(), check.spec.timeout, task);
             let (key, sender) = (key.clone(), self.sender.clone());
             check.running_probe = Some(self.work.spawn(async move {
-                let finding = run_probe(probe, timeout, task).await;
+                let finding = probing.await;
                 let _ = sender.send(AllocMessage::Checked { key, probe: task::id(), finding });
             }));
         }

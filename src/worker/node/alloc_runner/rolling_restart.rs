@@ -160,7 +160,7 @@ impl AllocRunner {
 
     /// Since when all main tasks and sidecars run and their checks pass.
     fn running_since(&self, update: &UpdateStrategy) -> Option<Timestamp> {
-        let passing = if update.health_check == HealthCheck::TaskStates { Timestamp::default() } else { self.checks.satisfied_since()? };
+        let passing = if update.health_check == HealthCheck::TaskStates { Timestamp::default() } else { self.checks_satisfied_since()? };
         let mut lasting = self.group()?.tasks.iter().filter(|task| task.is_main() || task.is_sidecar());
         lasting.try_fold(passing, |latest, task| {
             // The checks of a task begin when its environment is known.

@@ -48,6 +48,7 @@ use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, MebiBytes, Tas
 use pannier_network::NetworkRequest;
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::TaskHandle;
+use pannier_util::blocking;
 use pannier_util::clock::{SteadyClock, Timestamp};
 use pannier_util::random::random_u128;
 
@@ -264,11 +265,12 @@ impl AllocRunner {
         let now = self.clock.now();
         // Tasks that are being stopped are not unhealthy, nor are those that a reboot ended and that may not start again yet.
         let is_wanted = self.stop.is_none() && self.may_start;
+        let passing_since = self.checks_satisfied_since();
         self.health_due = match (&mut self.health, self.assignment.job.group(&self.assignment.allocation.group)) {
             (Some(health), Some(group)) if is_wanted => {
                 let slots = &self.tasks.slots;
                 let tasks = group.tasks.iter().filter_map(|task| Some((task, slots.get(&task.name)?.machine.state())));
-                health.step(tasks, self.checks.satisfied_since(), now)
+                health.step(tasks, passing_since, now)
             }
             _ => None,
         };
@@ -381,7 +383,7 @@ impl AllocRunner {
         let (client_status, _) = self.status(&task_states, over);
         let run_dirs = self.tasks.slots.values().filter_map(|slot| slot.run_dir()).map(Path::to_owned).collect();
         let usage_sources = if over { UsageSources::default() } else { UsageSources::of(&self.tasks, self.disk_used) };
-        let passes_checks = self.checks.satisfied_since().is_some();
+        let passes_checks = self.checks_satisfied_since().is_some();
         let view =
             AllocView { assignment: self.assignment.clone(), client_status, task_states, run_dirs, usage_sources, passes_checks, over };
         self.view.send_if_modified(|current| {
@@ -420,7 +422,7 @@ impl AllocRunner {
         self.shared.logs.note_end(self.id());
         self.shared.followed.cache().remove_allocation(self.id());
         let dirs = self.dirs.clone();
-        self.work.spawn_blocking(move || secrets_dir::unmount(dirs.root()));
+        self.work.spawn(async { drop(blocking::run(move || secrets_dir::unmount(dirs.root())).await) });
         let names: BTreeSet<String> = self.all_networks().into_iter().map(|request| request.alloc).collect();
         if !names.is_empty() {
             let shared = Arc::clone(&self.shared);
@@ -441,7 +443,7 @@ impl AllocRunner {
             }
             lost::keep(&shared.config.alloc_root(), &view.assignment).and_then(|()| ephemeral_disk::remove(&dirs))
         };
-        let removed = tokio::task::spawn_blocking(remove).await;
+        let removed = blocking::run(remove).await;
         drop(permit);
         if let Ok(Err(error)) = removed {
             tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");

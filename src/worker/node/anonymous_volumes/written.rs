@@ -12,6 +12,7 @@ use crate::config::NodeConfig;
 use pannier_model::AllocId;
 use pannier_model::event_kind::IMAGE_VOLUME_IN_USE_MESSAGE;
 use pannier_runtime::kept_root;
+use pannier_util::blocking;
 
 /// Among the volumes of a task, a file that was created after the first start with new volumes. Its modification time is before that start.
 const STAMP: &str = "@filled";
@@ -32,7 +33,7 @@ pub fn note_filled(dirs: &AllocDir, task: &str, made: SystemTime) -> io::Result<
 /// Two containers must not write to one directory, so a canary cannot have the volumes of the `older` instance. Fails if that loses data.
 pub async fn require_unwritten(config: &NodeConfig, older: AllocId, task: &str, dirs: &AllocDir) -> Result<(), String> {
     let [theirs, ours] = [&AllocDir::new(&config.alloc_root(), older), dirs].map(|dirs| kept_root::volumes(dirs.root()).join(task));
-    let written = tokio::task::spawn_blocking(move || {
+    let written = blocking::run(move || {
         let mut names = fs::read_dir(ours).ok()?.flatten().map(|entry| entry.file_name());
         names.find(|name| has_written_file(&theirs, name))
     });

@@ -27,7 +27,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a node tells a worker that waits.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum WorkerOrder {
+pub enum WorkerOrder {
     /// Freeze these groups, and make the last pass within the limit.
     Pause {
         groups: Vec<CgroupPaths>,

@@ -29,7 +29,9 @@ pub fn refresh(known: &mut Vec<DeviceGroup>, config: &NodeConfig) {
 pub fn detect(config: &NodeConfig) -> Vec<DeviceGroup> {
     let mut groups = config.devices.clone();
     let listed: BTreeSet<Text> = groups.iter().flat_map(|group| &group.instances).map(|instance| instance.id.clone()).collect();
-    groups.extend(nvidia_cards(Path::new(NVIDIA_CARDS), Path::new(PCI_DEVICES), &listed));
+    if config.host.has_processes() {
+        groups.extend(nvidia_cards(Path::new(NVIDIA_CARDS), Path::new(PCI_DEVICES), &listed));
+    }
     groups
 }
 

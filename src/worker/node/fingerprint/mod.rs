@@ -39,12 +39,7 @@ impl Facts {
 pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDriver>]) -> Node {
     let mut facts = Facts::default();
     version::add(&mut facts);
-    cpu::add(&mut facts, config);
-    memory::add(&mut facts, config);
-    storage::add(&mut facts, config);
-    host::add(&mut facts);
-    network::add(&mut facts, config);
-    cgroup::add(&mut facts, config);
+    config.host.measure(&mut facts, config);
     device::add(&mut facts, config);
     driver::add(&mut facts, config, drivers);
     facts.attributes.extend(config.attributes.clone());

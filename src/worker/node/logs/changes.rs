@@ -11,6 +11,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Notify;
 
+use crate::NodeConfig;
 use crate::alloc_dir::AllocDir;
 use pannier_model::AllocId;
 use pannier_util::sync::lock;
@@ -26,7 +27,7 @@ pub struct Changes {
 
 impl Changes {
     #[allow(unsafe_code, reason = "tokio has no safe way to watch a descriptor")]
-    pub fn new(alloc_root: PathBuf) -> Self {
+    pub fn new(config: &NodeConfig) -> Self {
         let open = || -> io::Result<_> {
             let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
             let descriptor = inotify.as_fd().try_clone_to_owned()?;
@@ -34,8 +35,9 @@ impl Changes {
             let readiness = unsafe { AsyncFd::register_with_interest(descriptor, Interest::READABLE) }?;
             Ok((inotify, readiness))
         };
-        let inotify = open().inspect_err(|error| tracing::warn!(%error, "inotify is not available, so logs are polled")).ok();
-        Self { alloc_root, inotify, watched: Mutex::default(), marked: Mutex::default(), is_marked: Notify::new() }
+        let opened = config.host.has_processes().then(open).transpose();
+        let inotify = opened.inspect_err(|error| tracing::warn!(%error, "inotify is not available, so logs are polled")).ok().flatten();
+        Self { alloc_root: config.alloc_root(), inotify, watched: Mutex::default(), marked: Mutex::default(), is_marked: Notify::new() }
     }
 
     /// Reports the next write of the allocation, and no later one. If the kernel has no watch left, it counts as having written.

@@ -90,7 +90,7 @@ impl LogState {
         Self {
             archive: Archive::open(directory.join("archive")),
             directory,
-            changes: Changes::new(config.alloc_root()),
+            changes: Changes::new(config),
             archiver: Mutex::default(),
             requests: Mutex::default(),
             copier: Mutex::default(),
@@ -125,8 +125,11 @@ impl Logs {
         &self.shared.logs
     }
 
-    /// Never returns.
+    /// Returns only if the tasks write no logs.
     pub(crate) async fn run(self) {
+        if !self.shared.config.host.has_processes() {
+            return;
+        }
         self.runners.all().into_iter().filter(|(_, runner)| !runner.view().over).for_each(|(id, _)| self.state().changes.mark(id));
         tokio::join!(self.collect(), self.deliver());
     }

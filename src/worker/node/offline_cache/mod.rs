@@ -20,6 +20,7 @@ use self::contents::{Change, Contents};
 use self::file::{CacheError, CacheFile};
 use pannier_model::{AllocId, Text};
 use pannier_rpc::node_data::{Data, Subject};
+use pannier_util::blocking;
 use pannier_util::settings;
 use pannier_util::sync::lock;
 
@@ -158,7 +159,7 @@ impl OfflineCache {
             let written = cache.write();
             written.inspect_err(|error| tracing::warn!(%error, "cannot write the offline cache, will try again")).is_ok()
         };
-        tokio::task::spawn_blocking(write).await.unwrap_or(false)
+        blocking::run(write).await.unwrap_or(false)
     }
 
     fn write(&self) -> Result<(), CacheError> {

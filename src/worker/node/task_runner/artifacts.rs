@@ -23,6 +23,7 @@ use pannier_model::event_kind::DOWNLOADING_ARTIFACTS;
 use pannier_model::task::Artifact;
 use pannier_model::{JobType, Text};
 use pannier_runtime::shim::plan::Credentials;
+use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 
 /// A file in `secrets` that exists as long as the artifacts there do. A reboot empties the directory.
@@ -121,8 +122,8 @@ fn outlives_power_failure(request: &LaunchRequest) -> bool {
 /// Writes the file system of `dir` to disk. A power failure can leave new files empty, and artifacts are not downloaded a second time.
 async fn sync(dir: &Path) {
     let dir = dir.to_owned();
-    let synced = tokio::task::spawn_blocking(move || -> io::Result<()> { Ok(nix::unistd::syncfs(File::open(dir)?)?) }).await;
-    if let Err(error) = synced.map_err(io::Error::other).flatten() {
+    let synced = blocking::run(move || -> io::Result<()> { Ok(nix::unistd::syncfs(File::open(dir)?)?) }).await;
+    if let Err(error) = synced.flatten() {
         tracing::warn!(%error, "cannot write artifacts to disk; a power failure may damage them");
     }
 }

@@ -36,6 +36,7 @@ use pannier_runtime::driver::{EventSink, FileView, Recovered, SandboxContext, St
 use pannier_runtime::launch::LaunchPlan;
 use pannier_runtime::shim::plan::Credentials;
 use pannier_runtime::user::{self, UserError};
+use pannier_util::blocking;
 
 /// A request to start a task.
 pub struct LaunchRequest {
@@ -239,7 +240,7 @@ pub(super) struct SetUp {
 
 async fn set_up_blocking(request: &Arc<LaunchRequest>, network: Option<AttachedNetwork>) -> Result<SetUp, LaunchFailure> {
     let blocking = Arc::clone(request);
-    let set_up = tokio::task::spawn_blocking(move || {
+    let set_up = blocking::run(move || {
         let mut set_up = blocking.describe(network)?;
         make_directories(&blocking, &set_up)?;
         set_up.socket = blocking.socket();
@@ -268,7 +269,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     let mut templates = request.templates(&set_up.env, set_up.owner.clone())?;
     set_up.env.extend(templates.render_first(&request.events).await?);
     request.cache().flush().await;
-    let claimed = volumes::claim(&request.shared, &request.assignment, &request.events).await;
+    let claimed = volumes::claim(&request.shared, &request.assignment, task, &request.events).await;
     if let Some(owner) = &set_up.owner {
         volumes::give_to_user(&claimed, request.group()?, task, owner)
             .map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))?;

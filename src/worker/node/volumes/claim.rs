@@ -13,10 +13,11 @@ use crate::alloc_runner::AllocRunnerHandle;
 use crate::config::NodeConfig;
 use crate::runners::Runners;
 use crate::shared::Shared;
+use crate::task_runner::event;
 use pannier_model::group::VolumeRequest;
 use pannier_model::volume::{Volume, VolumeStatus};
 use pannier_model::volume_access::is_exclusive;
-use pannier_model::{AllocId, Node, Text, VolumeId};
+use pannier_model::{AllocId, LifecycleHook, Node, Task, Text, VolumeId};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::EventSink;
 use pannier_runtime::lease::Lease;
@@ -74,7 +75,7 @@ impl User {
 }
 
 /// Waits until the allocation may use all volumes of its group, and claims them together. Events say what it waits for.
-pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, events: &EventSink) -> ClaimedVolumes {
+pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, task: &Task, events: &EventSink) -> ClaimedVolumes {
     if requests(assignment).next().is_none() {
         return ClaimedVolumes::new();
     }
@@ -85,7 +86,7 @@ pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, events: &Event
         let mut result = Ok(ClaimedVolumes::new());
         // A new user frees nothing, so it wakes nobody.
         shared.volumes.known.send_if_modified(|known| {
-            result = known.try_claim(&shared.config, &shared.node.load(), assignment);
+            result = known.try_claim(&shared.config, &shared.node.load(), assignment, task);
             false
         });
         let Obstacle { reason, writer } = match result {
@@ -166,7 +167,7 @@ impl Known {
         }
     }
 
-    fn try_claim(&mut self, config: &NodeConfig, node: &Node, assignment: &Assignment) -> Result<ClaimedVolumes, Obstacle> {
+    fn try_claim(&mut self, config: &NodeConfig, node: &Node, assignment: &Assignment, task: &Task) -> Result<ClaimedVolumes, Obstacle> {
         let (mut claimed, mut users) = (ClaimedVolumes::new(), Vec::new());
         for (label, request) in requests(assignment) {
             let name = request.source_of(assignment.allocation.index);
@@ -177,6 +178,17 @@ impl Known {
                 }
                 return Err(wait("this node does not know it, and has no answer from the servers yet", None));
             };
+            if volume.is_held {
+                // The operation that holds the volume waits for the end of its users, and so for their `poststop` tasks.
+                let is_poststop = task.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.hook == LifecycleHook::Poststop);
+                if !is_poststop || volume.conflict.is_some() {
+                    return Err(wait(volume.conflict.as_deref().unwrap_or("it is being moved, backed up or restored"), None));
+                }
+                if !self.is_continuous_user(volume.id, assignment.allocation.id) {
+                    // The last copy may be complete. The task starts as if the volume had left already.
+                    continue;
+                }
+            }
             let path = self.usable_path(volume).map_err(|reason| wait(reason, None))?;
             let lease = volume.is_image_path(&path.to_string_lossy()).then(|| leases::file(config, (volume.id, volume.copy)));
             if lease.as_ref().is_some_and(|file| !Lease::read(file).is_valid()) {
@@ -195,6 +207,9 @@ impl Known {
             claimed.insert(label.clone(), ClaimedVolume { path: path.to_owned(), takes_defaults, lease });
             users.push(user);
         }
+        if task.is_main() {
+            self.interrupted.remove(&assignment.allocation.id);
+        }
         if !users.is_empty() {
             let stays = |user: &&User| !users.contains(user) && self.runner(user.allocation).is_some();
             let staying: Vec<User> = self.users.iter().filter(stays).copied().collect();
@@ -203,11 +218,14 @@ impl Known {
         Ok(claimed)
     }
 
+    fn is_continuous_user(&self, volume: VolumeId, allocation: AllocId) -> bool {
+        self.users.iter().any(|user| user.volume == volume && user.allocation == allocation) && !self.interrupted.contains(&allocation)
+    }
+
     /// The servers must have recorded that the volume exists. Otherwise it could be made again after a task has written to it.
     fn usable_path<'a>(&'a self, volume: &'a Volume) -> Result<&'a Path, &'a str> {
         let found = self.found.get(&volume.id).filter(|(copy, _)| *copy == volume.copy).map(|(_, status)| status);
         match found {
-            _ if volume.is_held => Err(volume.conflict.as_deref().unwrap_or("it is being moved, backed up or restored")),
             Some(VolumeStatus::Failed { reason } | VolumeStatus::Unavailable { reason, .. }) => Err(reason),
             Some(VolumeStatus::Ready { path, .. }) if volume.path().is_some() && self.runners.strong_count() > 0 => Ok(Path::new(&**path)),
             _ => Err("it is being prepared"),
@@ -220,6 +238,8 @@ impl NodeVolumes {
     pub fn restore_users(&self, runners: &Arc<Runners>) {
         self.known.send_modify(|known| {
             known.runners = Arc::downgrade(runners);
+            let interrupted = runners.all().into_iter().filter(|(_, runner)| runner.view().task_states.values().any(event::was_lost));
+            known.interrupted = interrupted.map(|(id, _)| id).collect();
             known.add_started_users();
         });
         self.claimed.notify_one();

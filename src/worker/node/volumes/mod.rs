@@ -23,7 +23,7 @@ mod upkeep;
 mod verify;
 mod writers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -49,7 +49,7 @@ use pannier_files::removal::Protection;
 use pannier_model::standby::BTRFS_ATTRIBUTE;
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus, plugin_attribute};
 use pannier_model::volume_backup::BackupTask;
-use pannier_model::{Node, VolumeId};
+use pannier_model::{AllocId, Node, VolumeId};
 use pannier_rpc::AssignmentBatch;
 use pannier_rpc::volumes::VolumeWork;
 use pannier_util::atomic_file::{self, Durability, Mode};
@@ -78,7 +78,7 @@ pub struct NodeVolumes {
     _configured: Protection,
 }
 
-/// One lock protects the volumes and their users, so that no task claims a volume after it is held.
+/// One lock protects the volumes and their users, so that no allocation claims a volume after it is held.
 #[derive(Default)]
 struct Known {
     volumes: Vec<Arc<Volume>>,
@@ -99,6 +99,8 @@ struct Known {
     /// What plugins have returned in this run of the agent. The servers may not know it yet.
     plugin_paths: BTreeMap<VolumeId, PathBuf>,
     users: Vec<claim::User>,
+    /// The allocations that a reboot has ended, until they start again. During the shutdown, they did not count as users.
+    interrupted: BTreeSet<AllocId>,
     /// Empty until the allocations of the journal are restored.
     runners: Weak<Runners>,
 }

@@ -10,11 +10,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::tasks::{self, Users};
 use crate::backup_worker::{Thaw, WorkerOrder, too_long};
+use crate::host::BackupWorker;
 use crate::volumes::standby::images::BACKUP;
 use crate::volumes::{Context, WorkReceiver, on_disk};
-use pannier_helper::line_process::LineProcess;
 use pannier_model::backup_policy::{BackupTarget, Consistency};
-use pannier_model::backup_worker::{Expectation, SaveTask, WORKER_MODE, WorkerEvent, WorkerRequest, WorkerTask};
+use pannier_model::backup_worker::{Expectation, SaveTask, WorkerEvent, WorkerRequest, WorkerTask};
 use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupProgress, BackupReport, BackupStep, BackupTask, RunStatus};
 use pannier_model::{Text, Volume};
 use pannier_rpc::volumes::VolumeReport;
@@ -116,34 +116,34 @@ impl Run {
             .await?;
         let mut stopped_for = Duration::ZERO;
         loop {
-            match receive(&mut worker).await? {
+            match receive(&mut *worker).await? {
                 WorkerEvent::Progress(next) => _ = progress.send_replace(next),
                 WorkerEvent::ReadyToPause => {
                     let _pausing = self.pausing.lock().await;
                     let began = Instant::now();
-                    if let Some(outcome) = self.pause(&mut worker, progress).await? {
+                    if let Some(outcome) = self.pause(&mut *worker, progress).await? {
                         return Ok(outcome);
                     }
                     if policy.consistency == Consistency::Stop {
                         stopped_for = began.elapsed();
                     }
                     set_step(progress, BackupStep::Uploading);
-                    self.commit(&mut worker, &volume).await?;
+                    self.commit(&mut *worker, &volume).await?;
                 }
-                WorkerEvent::Resumed => self.commit(&mut worker, &volume).await?,
+                WorkerEvent::Resumed => self.commit(&mut *worker, &volume).await?,
                 WorkerEvent::Ended(outcome) => return Ok(BackupOutcome { paused_for: outcome.paused_for.max(stopped_for), ..*outcome }),
             }
         }
     }
 
     /// The disk may have been unmounted while the worker read it.
-    async fn commit(&self, worker: &mut LineProcess, volume: &Arc<Volume>) -> Result<(), Failure> {
+    async fn commit(&self, worker: &mut dyn BackupWorker, volume: &Arc<Volume>) -> Result<(), Failure> {
         self.context.verified_path(volume).await?;
         send(worker, &WorkerOrder::Commit).await
     }
 
     /// Has the worker make its last pass while no task can write. Returns its outcome if it has failed.
-    async fn pause(&self, worker: &mut LineProcess, progress: &ProgressSender) -> Result<Option<BackupOutcome>, Failure> {
+    async fn pause(&self, worker: &mut dyn BackupWorker, progress: &ProgressSender) -> Result<Option<BackupOutcome>, Failure> {
         let (id, policy) = (self.order.volume, &self.order.run.policy);
         let mut limit = policy.max_pause;
         if policy.consistency == Consistency::Stop {
@@ -222,7 +222,7 @@ impl Run {
         let reading = async {
             let mut worker = self.start(task).await?;
             loop {
-                match receive(&mut worker).await? {
+                match receive(&mut *worker).await? {
                     WorkerEvent::Progress(next) => _ = progress.send_replace(next),
                     WorkerEvent::Ended(outcome) => return Ok::<_, Failure>(*outcome),
                     WorkerEvent::ReadyToPause | WorkerEvent::Resumed => {}
@@ -232,9 +232,9 @@ impl Run {
         reading.await.unwrap_or_else(BackupOutcome::failed)
     }
 
-    async fn start(&self, task: WorkerTask) -> Result<LineProcess, Failure> {
-        let request = serde_json::to_string(&WorkerRequest { access: self.order.run.access(self.order.secrets.clone()), task })?;
-        LineProcess::start(WORKER_MODE, request).await.map_err(worker_failed)
+    async fn start(&self, task: WorkerTask) -> Result<Box<dyn BackupWorker>, Failure> {
+        let request = WorkerRequest { access: self.order.run.access(self.order.secrets.clone()), task };
+        self.context.shared.config.host.start_backup_worker(request).await.map_err(worker_failed)
     }
 }
 
@@ -242,12 +242,12 @@ fn set_step(progress: &ProgressSender, step: BackupStep) {
     progress.send_modify(|progress| progress.step = step);
 }
 
-async fn send(worker: &mut LineProcess, order: &WorkerOrder) -> Result<(), Failure> {
-    worker.send(serde_json::to_string(order)?).await.map_err(worker_failed)
+async fn send(worker: &mut dyn BackupWorker, order: &WorkerOrder) -> Result<(), Failure> {
+    worker.order(order).await.map_err(worker_failed)
 }
 
-async fn receive(worker: &mut LineProcess) -> Result<WorkerEvent, Failure> {
-    Ok(serde_json::from_str(&worker.receive().await.map_err(worker_failed)?)?)
+async fn receive(worker: &mut dyn BackupWorker) -> Result<WorkerEvent, Failure> {
+    worker.next_event().await.map_err(worker_failed)
 }
 
 fn worker_failed(error: std::io::Error) -> Failure {

@@ -46,7 +46,7 @@ pub enum StandbyError {
 }
 
 impl StandbyError {
-    fn failed(cause: impl ToString) -> Self {
+    pub(crate) fn failed(cause: impl ToString) -> Self {
         Self::Failed(cause.to_string())
     }
 }

@@ -13,11 +13,11 @@ use std::time::Duration;
 use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
-use tokio::net::UdpSocket;
 use tokio::sync::{oneshot, watch};
 
 use super::super::Known;
 use super::StandbyError;
+use crate::host::{DatagramSocket, Host};
 use crate::shared::Shared;
 use pannier_model::standby::{Contact, LEASE_WITH_MARGIN, StandbyNode};
 use pannier_model::{NodeId, VolumeId};
@@ -38,7 +38,7 @@ const MAX_DATAGRAM: usize = 512;
 pub struct Peers {
     file: PathBuf,
     stored: Mutex<Stored>,
-    socket: watch::Sender<Option<Arc<UdpSocket>>>,
+    socket: watch::Sender<Option<Arc<dyn DatagramSocket>>>,
     /// The open requests of this node, by their receivers and nonces.
     asked: Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<()>>>,
     /// When this node has last renewed the lease of each volume.
@@ -114,15 +114,15 @@ impl Peers {
     }
 
     /// Uses the port of the last start if that is free.
-    async fn bind(&self, address: IpAddr) -> io::Result<UdpSocket> {
+    async fn bind(&self, host: &dyn Host, address: IpAddr) -> io::Result<Arc<dyn DatagramSocket>> {
         let loaded = std::fs::read(&self.file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let loaded = loaded.unwrap_or_else(|| Stored { secret: random_u128().to_be_bytes(), ..Stored::default() });
         let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = match UdpSocket::bind((any, loaded.port)).await {
+        let socket = match host.bind_udp((any, loaded.port).into()).await {
             Ok(socket) => socket,
-            Err(_) => UdpSocket::bind((any, 0)).await?,
+            Err(_) => host.bind_udp((any, 0).into()).await?,
         };
-        let port = socket.local_addr()?.port();
+        let port = socket.port()?;
         self.change(|stored| *stored = Stored { port, ..loaded });
         Ok(socket)
     }
@@ -130,7 +130,7 @@ impl Peers {
     fn send(&self, own: NodeId, peer: NodeId, address: SocketAddr, message: &Message) -> Option<()> {
         let mut datagram = [&own.0.to_be_bytes()[..], &serde_json::to_vec(message).ok()?].concat();
         datagram.extend(mac(&self.key_for(peer)?, &datagram)?.finalize().into_bytes());
-        self.socket.borrow().as_ref()?.try_send_to(&datagram, address).ok().map(drop)
+        self.socket.borrow().as_ref()?.send(&datagram, address).ok()
     }
 
     fn open(&self, datagram: &[u8]) -> Option<(NodeId, Message)> {
@@ -150,7 +150,7 @@ fn own_address(shared: &Shared) -> IpAddr {
 /// What `peer` needs to exchange datagrams with this node.
 pub fn own_contact(shared: &Shared, peer: NodeId) -> Result<Contact, StandbyError> {
     let peers = &shared.volumes.peers;
-    let port = peers.socket.borrow().as_ref().and_then(|socket| socket.local_addr().ok()).map(|address| address.port());
+    let port = peers.socket.borrow().as_ref().and_then(|socket| socket.port().ok());
     let (port, key) =
         port.zip(peers.key_for(peer)).ok_or(StandbyError::NotYet("the node has not yet opened the UDP port for its lease"))?;
     Ok(Contact { address: (own_address(shared), port).into(), key })
@@ -176,11 +176,11 @@ pub async fn run(shared: &Shared) {
         |known: &Known| !known.standbys.is_empty() || known.volumes.iter().any(|volume| volume.standby_nodes().next().is_some());
     loop {
         drop(changes.wait_for(is_needed).await);
-        match peers.bind(own_address(shared)).await.map(Arc::new) {
+        match peers.bind(&*shared.config.host, own_address(shared)).await {
             Ok(socket) => {
                 peers.socket.send_replace(Some(Arc::clone(&socket)));
                 tokio::select! {
-                    () = serve(shared, &socket) => {}
+                    () = serve(shared, &*socket) => {}
                     () = async { drop(changes.wait_for(|known| !is_needed(known)).await) } => {}
                 }
                 peers.socket.send_replace(None);
@@ -193,7 +193,7 @@ pub async fn run(shared: &Shared) {
     }
 }
 
-async fn serve(shared: &Shared, socket: &UdpSocket) {
+async fn serve(shared: &Shared, socket: &dyn DatagramSocket) {
     let (peers, own) = (&shared.volumes.peers, shared.node.load().id);
     let (mut greetings, mut datagram) = (tokio::time::interval(GREETING_INTERVAL), [0; MAX_DATAGRAM]);
     loop {
@@ -204,7 +204,7 @@ async fn serve(shared: &Shared, socket: &UdpSocket) {
                     peers.send(own, primary, contact.address, &Message::Greeting);
                 }
             }
-            received = socket.recv_from(&mut datagram) => {
+            received = socket.receive(&mut datagram) => {
                 let Ok((length, address)) = received else { continue };
                 match peers.open(&datagram[..length]) {
                     Some((sender, Message::Request { volume, number, nonce })) if grant(shared, sender, volume, number) => {
@@ -232,18 +232,21 @@ pub fn grant(shared: &Shared, primary: NodeId, id: VolumeId, number: u32) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::Linux;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn only_an_unchanged_datagram_of_a_known_peer_is_accepted_also_after_a_restart() {
         let (directory, loopback) = (tempfile::tempdir().unwrap(), IpAddr::from(Ipv4Addr::LOCALHOST));
         let [one, other] = ["one", "other"].map(|name| Peers::new(directory.path().join(name)));
-        let (sending, receiving) = (one.bind(loopback).await.unwrap(), other.bind(loopback).await.unwrap());
-        let address = SocketAddr::new(loopback, receiving.local_addr().unwrap().port());
+        drop(one.bind(&Linux, loopback).await.unwrap());
+        let sending = tokio::net::UdpSocket::bind((loopback, 0)).await.unwrap();
+        let receiving = other.bind(&Linux, loopback).await.unwrap();
+        let address = SocketAddr::new(loopback, receiving.port().unwrap());
         sending.writable().await.unwrap();
         one.socket.send_replace(Some(Arc::new(sending)));
         one.send(NodeId(1), NodeId(2), address, &Message::Grant { nonce: 7 }).unwrap();
         let mut datagram = vec![0; MAX_DATAGRAM];
-        let length = receiving.recv(&mut datagram).await.unwrap();
+        let (length, _) = receiving.receive(&mut datagram).await.unwrap();
         datagram.truncate(length);
         assert!(other.open(&datagram).is_none());
         other.remember(NodeId(1), &Contact { address, key: one.key_for(NodeId(3)).unwrap() });
@@ -251,7 +254,7 @@ mod tests {
         other.remember(NodeId(1), &Contact { address, key: one.key_for(NodeId(2)).unwrap() });
 
         let restarted = Peers::new(directory.path().join("other"));
-        drop(restarted.bind(loopback).await.unwrap());
+        drop(restarted.bind(&Linux, loopback).await.unwrap());
         assert!(matches!(restarted.open(&datagram), Some((NodeId(1), Message::Grant { nonce: 7 }))));
         for position in 0..length {
             let mut changed = datagram.clone();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -132,14 +131,5 @@ pub fn send(shared: &Shared, standby: NodeId, Snapshot { volume, name, base, .. 
     if ![&name].into_iter().chain(&base).all(|name| is_snapshot_name(name) && snapshots.join(name).is_dir()) {
         return Err(StandbyError::NotYet("the snapshot no longer exists"));
     }
-    let mut command = btrfs::send_command(&snapshots.join(name), base.map(|base| snapshots.join(base)).as_deref());
-    let mut sending = command.spawn().map_err(StandbyError::failed)?;
-    let stream = sending.stdout.take().map(|output| File::from(OwnedFd::from(output)));
-    // It ends when the stream is closed.
-    tokio::task::spawn_blocking(move || {
-        if let Some(output) = sending.wait_with_output().ok().filter(|output| output.status.code().is_some_and(|code| code != 0)) {
-            tracing::warn!(%volume, error = %btrfs::failure("btrfs send", &output.stderr), "cannot send a snapshot to a standby");
-        }
-    });
-    stream.ok_or_else(|| StandbyError::failed("btrfs has no output"))
+    shared.config.host.send_snapshot(&snapshots.join(name), base.map(|base| snapshots.join(base)).as_deref())
 }

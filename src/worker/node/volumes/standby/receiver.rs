@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,7 +12,6 @@ use super::super::{Context, Known, WorkReceiver, on_disk};
 use super::copies::{record, retire_superseded};
 use super::primary::is_snapshot_name;
 use super::{StandbyError, peers, report, set_of};
-use crate::transfer::{DataStream, STALL_TIMEOUT};
 use pannier_model::standby::{CopyStatus, SnapshotRequest, StandbyReport, Takeover, TakeoverKind};
 use pannier_model::{NodeId, Volume, VolumeId};
 use pannier_runtime::lease;
@@ -23,7 +19,7 @@ use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 use pannier_util::task::OwnedTask;
-use pannier_volumes::{ReceivedCopy, btrfs};
+use pannier_volumes::ReceivedCopy;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_RETRY: Duration = Duration::from_millis(200);
@@ -190,7 +186,8 @@ impl Receiver {
                 let stream =
                     stream.map_err(|_| StandbyError::failed("the volume's node does not answer"))?.map_err(StandbyError::failed)?;
                 let is_misfit = |error: String| MISFITS.iter().any(|text| error.contains(text)) && !error.contains("No space");
-                receive(stream, &directory).await.inspect_err(|error| self.needs_everything |= is_misfit(error.to_string()))?;
+                let received = context.shared.config.host.receive_snapshot(stream, &directory).await;
+                received.inspect_err(|error| self.needs_everything |= is_misfit(error.to_string()))?;
             }
             copies.push(ReceivedCopy { volume, number, generation: snapshot.generation, snapshot: snapshot.name, taken_at });
         }
@@ -214,27 +211,5 @@ impl Receiver {
             (status.volumes, status.age, status.failure, *at) = (volumes, Duration::ZERO, None, began);
         });
         Ok(())
-    }
-}
-
-async fn receive(mut stream: DataStream, directory: &Path) -> Result<(), StandbyError> {
-    let mut command = tokio::process::Command::from(btrfs::receive_command(directory));
-    let mut receiving = command.kill_on_drop(true).spawn().map_err(StandbyError::failed)?;
-    let mut input = receiving.stdin.take().ok_or_else(|| StandbyError::failed("btrfs has no input"))?;
-    let feeding = async move {
-        loop {
-            match timeout(STALL_TIMEOUT, stream.next()).await {
-                Ok(Some(Ok(piece))) if input.write_all(&piece).await.is_ok() => {}
-                // If btrfs has ended, its exit code tells why.
-                Ok(Some(Ok(_)) | None) => return true,
-                Ok(Some(Err(_))) | Err(_) => return false,
-            }
-        }
-    };
-    match tokio::join!(feeding, receiving.wait_with_output()) {
-        (_, Ok(output)) if output.status.success() => Ok(()),
-        (false, _) => Err(StandbyError::NotYet("the transfer was interrupted")),
-        (_, Ok(output)) => Err(StandbyError::failed(btrfs::failure("btrfs receive", &output.stderr))),
-        (_, Err(error)) => Err(StandbyError::failed(error)),
     }
 }
