@@ -61,6 +61,4 @@ pub use pannier_web as web;
 
 #[cfg(not(test))]
 pub mod allocator;
-#[cfg(test)]
-mod simulation;
 pub mod util;

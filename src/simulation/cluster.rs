@@ -1,220 +1,197 @@
-//! One simulated cluster from its first second to its last. A seed determines everything.
+//! One simulated cluster from its first second to its last: the set-up, the steps of the scenario, and the recovery.
 
+use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::Runtime;
-use tokio::time::Instant;
-
-use super::fault_injector::{BLACKOUT_PERIOD, FaultInjector};
-use super::fleet::Fleet;
-use super::invariants::{self, Invariants};
-use super::machine::{Machine, runtime, server_id};
-use super::network::Network;
-use super::os;
-use super::rng::Rng;
-use super::trace::Trace;
-use super::users::{History, User};
+use crate::agent::{ServerSetup, server_id};
+use crate::fakes::host::FakeHost;
+use crate::machine::{Executor, Machine};
+use crate::network::{Content, Network};
+use crate::os::{self, Kernel};
+use crate::promises::consensus::Consensus;
+use crate::promises::{Breach, Violation, planned, recovers, told};
+use crate::rng::Rng;
+use crate::scenario::{Act, Scenario, Step, Target};
+use crate::users::Users;
+use crate::world::{Context, Episode, World, machine_of};
 use pannier_raft::{Disk, DiskFault, SnapshotThresholds};
-use pannier_util::clock::Timestamp;
+use pannier_tls::seal::SealKey;
 
-/// The time of the wall clocks at the start.
-const START_TIME: Timestamp = Timestamp(1_800_000_000 * 1_000_000_000);
+/// All machines run at least this often. In between, only those run that get a message.
+const TICK: Duration = Duration::from_millis(100);
 
-/// Time limit for the servers to form a cluster.
-const FORMATION: Duration = Duration::from_secs(60);
+/// The same shortly after a step, when the order of events matters most.
+const FINE_TICK: Duration = Duration::from_millis(10);
+const FINE_TIME: Duration = Duration::from_secs(3);
 
-/// Time limit for the cluster to recover after the last fault. The longest waits are for nodes that a new leader has not given up yet.
-const CONVERGENCE: Duration = Duration::from_secs(300);
+/// Messages that arrive within this time are delivered together.
+const SHORTEST_STEP: Duration = Duration::from_millis(3);
 
-/// How often it is checked whether the cluster has recovered.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Time limit for the cluster to get well, from the last fault or act of a user.
+const RECOVERY: Duration = Duration::from_secs(420);
+
+/// The cluster has to stay well for this long.
+const CALM: Duration = Duration::from_secs(5);
 
 pub struct Cluster {
     pub now: Duration,
-    pub rng: Rng,
-    pub network: Network,
+    pub context: Arc<Context>,
     pub machines: Vec<Machine>,
-    pub fleet: Fleet,
-    history: History,
-    /// The runtime of nodes and users.
-    client_runtime: Runtime,
-    began: Instant,
-    /// The interval at which machines exchange messages.
-    step: Duration,
-    invariants: Invariants,
-    is_brief: bool,
-}
-
-/// Settings that the seed does not determine.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    pub disk_fault: DiskFault,
-    /// Keep every event, not only the last ones.
-    pub keeps_trace: bool,
-    /// A small cluster and few faults: for test builds without optimisation.
-    pub is_brief: bool,
-}
-
-/// The result of a simulation.
-pub struct Report {
-    /// Digest of the trace.
-    pub digest: u64,
-    pub trace: String,
-    /// A summary for users.
-    pub summary: String,
-    /// The invariant that did not hold, if any.
-    pub violation: Option<String>,
-}
-
-pub fn simulate(seed: u64, options: &Options, directory: &Path) -> Report {
-    os::set_clocks(Duration::ZERO, START_TIME);
-    let mut cluster = Cluster::new(seed, options, directory);
-    let mut injector = FaultInjector::default();
-    let violation = cluster.run(seed, &mut injector).err();
-    let (digest, trace) = cluster
-        .network
-        .with_trace(|trace| (trace.digest(), if options.keeps_trace { trace.text().to_owned() } else { trace.last().to_owned() }));
-    let summary = format!(
-        "{} servers, {} nodes, {} orders, {} faults, {} comparisons in {:.0} s",
-        cluster.machines.len(),
-        cluster.fleet.len(),
-        cluster.history.requests(),
-        injector.faults,
-        cluster.invariants.comparisons,
-        cluster.now.as_secs_f64()
-    );
-    Report { digest, trace, summary, violation }
+    users: Users,
+    consensus: Consensus,
+    next_tick: Duration,
+    fine_until: Duration,
 }
 
 impl Cluster {
-    fn new(seed: u64, options: &Options, directory: &Path) -> Self {
-        let mut rng = Rng::new(seed);
-        let network = Network::new(Rng::new(rng.next()), Trace::new(options.keeps_trace));
-        // A few of the small simulations have many nodes, so that every run of the tests covers such clusters.
-        let is_large = options.is_brief && seed % 50 == 49;
-        let servers = if !is_large && (options.is_brief || rng.per_mille(800)) { 3 } else { 5 };
-        let nodes = match rng.of(0..10) {
-            _ if is_large => rng.of(100..200),
-            0..6 => rng.of(3..12),
-            _ if options.is_brief => rng.of(3..6),
-            6..9 => rng.of(12..50),
-            _ => rng.of(100..300),
-        } as usize;
-        let addresses: Vec<String> = (0..servers).map(|number| format!("server-{number}")).collect();
+    pub fn new(scenario: Scenario, disk_fault: DiskFault, directory: &Path) -> Self {
+        let mut rng = Rng::new(!scenario.seed);
+        let network = Network::new(Rng::new(rng.next()));
+        let world = Mutex::new(World::new(&scenario));
+        let context = Arc::new(Context { scenario, directory: directory.to_owned(), network, world });
         let thresholds = SnapshotThresholds { entries: rng.of(20..600), ..SnapshotThresholds::default() };
-        let machines = (0..servers)
-            .map(|number| {
-                let disk = Disk::new(server_id(number), options.disk_fault);
-                let directory = directory.join(&addresses[number]);
-                Machine::new(number, disk, directory, network.clone(), addresses.clone(), thresholds)
-            })
-            .collect();
-        let client_runtime = runtime();
-        let began = client_runtime.block_on(async { Instant::now() });
-        let step = rng.milliseconds(2..10);
-        let fleet = Fleet::new(nodes, network.clone(), addresses.clone());
-        let history = History::default();
-        let (users, jobs) = (rng.of(1..5), rng.of(1..5));
-        for number in 0..users {
-            let user = User {
-                number: number as usize,
-                jobs: jobs as usize,
-                // There is capacity for all instances, even while old ones are being replaced.
-                most_instances: (nodes as u64 * 8 / (users * jobs)).clamp(1, 60),
-                nodes,
-                history: history.clone(),
-                network: network.clone(),
-                servers: addresses.clone(),
-                rng: Rng::new(rng.next()),
-            };
-            client_runtime.spawn(user.work());
-        }
-        let invariants = Invariants::default();
-        let is_brief = options.is_brief;
-        Self { now: Duration::ZERO, rng, network, machines, fleet, history, client_runtime, began, step, invariants, is_brief }
+        let seal_key = Arc::new(SealKey::generate().unwrap());
+        let machine = |number| {
+            let setup = || ServerSetup { disk: Disk::new(server_id(number), disk_fault), thresholds, seal_key: Arc::clone(&seal_key) };
+            Machine::new(FakeHost::new(number, Arc::clone(&context)), (number < context.scenario.servers).then(setup))
+        };
+        let machines = (0..context.scenario.machines).map(machine).collect();
+        let now = Duration::ZERO;
+        let users = Users::new(Arc::clone(&context), Executor::new(now), Rng::new(rng.next()));
+        Self { now, context, machines, users, consensus: Consensus::default(), next_tick: now, fine_until: now }
     }
 
-    fn run(&mut self, seed: u64, injector: &mut FaultInjector) -> Result<(), String> {
-        (0..self.machines.len()).for_each(|server| self.start_server(server));
-        (0..self.fleet.len()).for_each(|node| self.start_node(node));
-        let mut formed = "it has not begun".to_owned();
-        while self.now < FORMATION && self.machines.iter().any(|machine| !is_voter(machine)) {
-            self.step()?;
-            formed = format!("{:?}", self.machines[0].server().map(|server| server.raft().members()));
+    /// Breaks off at the first violation that is not a known failure.
+    pub fn run(&mut self) -> ControlFlow<()> {
+        self.apply_faults();
+        self.run_until(3 * SECOND)?;
+        self.users.deploy_all();
+        self.await_recovery()?;
+        self.context.world().tell("all applications run");
+        let began = self.now;
+        for step in self.context.scenario.steps.clone() {
+            self.run_until(began + Duration::from_millis(step.at))?;
+            self.begin(step);
         }
-        if self.now >= FORMATION {
-            return Err(format!("the servers did not find together: {formed}"));
-        }
+        self.await_recovery()
+    }
 
-        if seed.is_multiple_of(BLACKOUT_PERIOD) {
-            injector.black_out(self);
+    fn begin(&mut self, step: Step) {
+        let Step { act, app, choice, .. } = step;
+        let machine = self.target(&step).unwrap_or(choice % self.machines.len());
+        let episode = Episode { act, app, machine, choice, from: self.now, until: self.now + step.duration() };
+        self.fine_until = self.now + FINE_TIME;
+        self.next_tick = self.now;
+        match act {
+            Act::Job(act) => self.users.tell_owner(act, episode),
+            Act::Node(act) => self.users.tell_operator(act, episode),
+            Act::Fault(fault) => self.begin_fault(fault, episode),
         }
-        self.fleet.set_failing(self.rng.of(0..200));
-        let end = self.now + self.rng.milliseconds(if self.is_brief { 2_000..8_000 } else { 5_000..60_000 });
-        while self.now < end {
-            injector.advance(self);
-            self.step()?;
-        }
-        injector.end_all(self);
-        self.history.close();
+    }
 
-        let end = self.now + CONVERGENCE;
-        let mut next_check = self.now;
-        let mut known = String::new();
-        loop {
-            self.step()?;
-            if self.now < next_check {
+    fn target(&self, step: &Step) -> Option<usize> {
+        let world = self.context.world();
+        match step.target {
+            Target::Any => None,
+            Target::Last => Some(world.last_machine()),
+            Target::Leader => self.leader(),
+            Target::Host => world.working(step.app).nth(step.choice % world.working(step.app).count().max(1)).map(|task| task.machine),
+            Target::Standby => world.volume(step.app, 0)?.standby_nodes().next().map(|standby| machine_of(standby.node)),
+        }
+    }
+
+    fn leader(&self) -> Option<usize> {
+        self.machines.iter().position(|machine| !machine.is_stalled && machine.server().is_some_and(|server| server.raft().is_leader()))
+    }
+
+    fn await_recovery(&mut self) -> ControlFlow<()> {
+        let began = self.now;
+        let mut unwell_at = began;
+        while self.now < unwell_at + CALM {
+            self.run_until(self.now + SECOND)?;
+            let disturbed_until = self.disturbed_until().max(began);
+            if self.now < disturbed_until {
+                unwell_at = self.now;
                 continue;
             }
-            next_check = self.now + POLL_INTERVAL;
-            match invariants::unsettled(&self.machines, &self.fleet, &self.history) {
-                None => return self.invariants.compare(),
-                Some(reason) if self.now >= end => return Err(format!("{CONVERGENCE:?} after the last fault {reason}")),
-                Some(reason) if reason != known => {
-                    self.network.note(format_args!("not yet: {reason}"));
-                    known = reason;
-                }
-                Some(_) => {}
+            self.users.correct_bad_releases();
+            let mut world = self.context.world();
+            let problems = recovers::problems(&world, &self.machines);
+            if problems.is_empty() {
+                continue;
+            }
+            unwell_at = self.now;
+            if self.now > disturbed_until + RECOVERY {
+                problems.into_iter().for_each(|problem| world.report(problem));
+                return ControlFlow::Break(());
             }
         }
+        ControlFlow::Continue(())
     }
 
-    pub fn start_server(&mut self, server: usize) {
-        self.set_clocks(self.machines[server].clock_error);
-        if !self.machines[server].is_on() {
-            self.machines[server].start(self.now);
+    fn disturbed_until(&self) -> Duration {
+        self.context.world().episodes.iter().map(Episode::disturbs_until).max().unwrap_or_default()
+    }
+
+    fn run_until(&mut self, end: Duration) -> ControlFlow<()> {
+        while self.now < end {
+            let before = self.now;
+            let next_event = self.context.network.next_arrival().unwrap_or(end).min(self.next_tick).min(end);
+            self.now = next_event.max(before + SHORTEST_STEP);
+            self.context.world().now = self.now;
+            os::enter(Kernel::at(self.now));
+            self.run_machines();
+            self.advance_faults(before);
+            self.observe(before)?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn run_machines(&mut self) {
+        let is_tick = self.now >= self.next_tick;
+        if is_tick {
+            self.next_tick = self.now + if self.now < self.fine_until { FINE_TICK } else { TICK };
+        }
+        let mut receivers = Vec::new();
+        for message in self.context.network.arrivals(self.now) {
+            receivers.push(message.to.machine());
+            if let Some(machine) = message.to.machine() {
+                // The receiver's clock must not show a time before the message was sent.
+                self.machines[machine].run_until(self.now - SHORTEST_STEP);
+                self.machines[machine].receive(message);
+            } else if let Content::CallResult(response) = message.content {
+                self.context.network.complete(message.number, response);
+            }
+        }
+        for (number, machine) in self.machines.iter_mut().enumerate() {
+            if is_tick || receivers.contains(&Some(number)) {
+                machine.run_until(self.now);
+            }
+        }
+        if is_tick || receivers.contains(&None) {
+            self.users.executor.run_until(self.now);
         }
     }
 
-    pub fn start_node(&mut self, node: usize) {
-        let seed = self.rng.next();
-        self.fleet.start(node, &self.client_runtime, seed);
-    }
-
-    fn set_clocks(&self, error: i64) {
-        os::set_clocks(self.now, Timestamp(START_TIME.0 + self.now.as_nanos() as i64 + error));
-    }
-
-    fn step(&mut self) -> Result<(), String> {
-        self.now += self.step;
-        for arrival in self.network.arrivals(self.now) {
-            self.machines[arrival.to].receive(arrival);
-        }
-        for server in 0..self.machines.len() {
-            self.set_clocks(self.machines[server].clock_error);
-            self.machines[server].run(self.now);
-        }
-        self.set_clocks(0);
-        let until = self.began + self.now;
-        self.client_runtime.block_on(async { tokio::time::sleep_until(until).await });
+    fn observe(&mut self, before: Duration) -> ControlFlow<()> {
+        let world = &mut *self.context.world();
         if let Some(panic) = os::panicked() {
-            return Err(format!("a task panicked: {panic}"));
+            world.report(Violation::new(Breach::Panic, panic));
         }
-        self.invariants.check(&self.machines, &self.history, self.now)
+        if let Err(violation) = self.consensus.check(&self.machines, world) {
+            world.report(violation);
+        }
+        if before.as_secs() < self.now.as_secs() {
+            world.run_tasks();
+            planned::observe(world);
+            recovers::check_spread(world);
+            let leader = self.leader().and_then(|machine| self.machines[machine].server());
+            told::check(world, leader.is_some_and(|server| server.raft().staleness().is_zero()));
+        }
+        if world.violations.iter().any(Violation::is_new) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
-}
-
-fn is_voter(machine: &Machine) -> bool {
-    machine.server().is_some_and(|server| server.raft().members().iter().any(|member| member.voter && member.id == server.raft().id()))
 }

@@ -13,8 +13,8 @@ use hyper::StatusCode;
 use tokio::sync::oneshot;
 
 use super::rng::Rng;
-use super::trace::{Trace, digest};
 use pannier_rpc::{Channel, RpcError, Wire};
+use pannier_util::random::split_mix;
 use pannier_util::sync::lock;
 
 /// A sender or receiver.
@@ -24,6 +24,15 @@ pub enum Address {
     Node(usize),
     /// All users together. Their connections are never cut.
     Users,
+}
+
+impl Address {
+    pub fn machine(self) -> Option<usize> {
+        match self {
+            Self::Server(number) | Self::Node(number) => Some(number),
+            Self::Users => None,
+        }
+    }
 }
 
 impl fmt::Display for Address {
@@ -53,16 +62,6 @@ impl Conditions {
 
 pub type CallResult = Result<(StatusCode, Bytes), RpcError>;
 
-/// A message that arrives at a server.
-pub struct Arrival {
-    pub number: u64,
-    pub from: Address,
-    /// Number of the server.
-    pub to: usize,
-    /// `None`: the sender no longer waits for the response.
-    pub call: Option<Call>,
-}
-
 pub struct Call {
     pub path: String,
     pub body: Bytes,
@@ -81,25 +80,28 @@ struct Links {
     sent: u64,
     under_way: BTreeMap<(Duration, u64), Message>,
     waiting_callers: BTreeMap<u64, oneshot::Sender<CallResult>>,
-    trace: Trace,
+    /// Identifies the order and the times of all arrivals.
+    digest: u64,
 }
 
-struct Message {
-    from: Address,
-    to: Address,
-    /// The number of the question that the message belongs to.
-    number: u64,
-    content: Content,
+pub struct Message {
+    pub from: Address,
+    pub to: Address,
+    /// The number of the call that the message belongs to.
+    pub number: u64,
+    pub content: Content,
 }
 
-enum Content {
+pub enum Content {
     Call(Call),
     CallResult(CallResult),
+    /// The sender no longer waits for the response.
     Withdrawal,
+    Datagram(Vec<u8>),
 }
 
 impl Network {
-    pub fn new(rng: Rng, trace: Trace) -> Self {
+    pub fn new(rng: Rng) -> Self {
         Self(Arc::new(Mutex::new(Links {
             now: Duration::ZERO,
             rng,
@@ -108,14 +110,22 @@ impl Network {
             sent: 0,
             under_way: BTreeMap::new(),
             waiting_callers: BTreeMap::new(),
-            trace,
+            digest: 0,
         })))
     }
 
-    /// A channel from one place to a server.
-    pub fn channel(&self, from: Address, address: &str) -> Channel {
+    pub fn channel(&self, from: Address, to: Address) -> Channel {
+        Channel::simulated(&to.to_string(), Arc::new(Link { network: self.clone(), from, to }))
+    }
+
+    /// A channel to the server with this address.
+    pub fn dial(&self, from: Address, address: &str) -> Channel {
         let number = address.trim_start_matches("server-").parse().expect("an address of a simulated server");
-        Channel::simulated(address, Arc::new(Link { network: self.clone(), from, to: Address::Server(number) }))
+        self.channel(from, Address::Server(number))
+    }
+
+    pub fn send_datagram(&self, from: Address, to: Address, bytes: Vec<u8>) {
+        self.links().send(Message { from, to, number: 0, content: Content::Datagram(bytes) });
     }
 
     pub fn respond(&self, number: u64, from: Address, to: Address, response: CallResult) {
@@ -127,39 +137,32 @@ impl Network {
         self.links().leave_unanswered(number, asker);
     }
 
-    /// Delivers the responses that have arrived by `now`, and returns all other messages.
-    pub fn arrivals(&self, now: Duration) -> Vec<Arrival> {
+    pub fn next_arrival(&self) -> Option<Duration> {
+        self.links().under_way.keys().next().map(|(at, _)| *at)
+    }
+
+    /// The messages that have arrived by `now`.
+    pub fn arrivals(&self, now: Duration) -> Vec<Message> {
         let mut links = self.links();
         links.now = now;
-        let later = links.under_way.split_off(&(now, u64::MAX));
-        let arrived = std::mem::replace(&mut links.under_way, later);
         let mut arrivals = Vec::new();
-        for message in arrived.into_values() {
+        while let Some(first) = links.under_way.first_entry().filter(|first| first.key().0 <= now) {
+            let message = first.remove();
             if links.cut.contains(&(message.from, message.to)) {
                 links.lose(message);
-                continue;
-            }
-            let Message { from, to, number, content } = message;
-            match content {
-                Content::CallResult(response) => {
-                    let Some(asker) = links.waiting_callers.remove(&number) else { continue };
-                    match &response {
-                        Ok((status, body)) => links.note(format_args!("{from} > {to} {number} {status} {:016x}", digest(0, body))),
-                        Err(error) => links.note(format_args!("{from} > {to} {number} {error}")),
-                    }
-                    let _ = asker.send(response);
-                }
-                content => {
-                    let Address::Server(to) = to else { continue };
-                    let call = if let Content::Call(call) = content { Some(call) } else { None };
-                    if let Some(Call { path, body }) = &call {
-                        links.note(format_args!("{from} > server-{to} {number} {path} {:016x}", digest(0, body)));
-                    }
-                    arrivals.push(Arrival { number, from, to, call });
-                }
+            } else {
+                links.digest = split_mix(links.digest ^ message.number ^ now.as_nanos() as u64);
+                arrivals.push(message);
             }
         }
         arrivals
+    }
+
+    /// Gives a response that has arrived to its caller.
+    pub fn complete(&self, number: u64, response: CallResult) {
+        if let Some(caller) = self.links().waiting_callers.remove(&number) {
+            let _ = caller.send(response);
+        }
     }
 
     pub fn set_conditions(&self, conditions: Conditions) {
@@ -175,12 +178,8 @@ impl Network {
         self.links().cut.clear();
     }
 
-    pub fn note(&self, event: fmt::Arguments<'_>) {
-        self.links().note(event);
-    }
-
-    pub fn with_trace<T>(&self, read: impl FnOnce(&Trace) -> T) -> T {
-        read(&self.links().trace)
+    pub fn digest(&self) -> u64 {
+        self.links().digest
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
@@ -204,7 +203,7 @@ impl Links {
         match message.content {
             Content::Call(_) => self.leave_unanswered(message.number, message.from),
             Content::CallResult(_) => self.leave_unanswered(message.number, message.to),
-            Content::Withdrawal => {}
+            Content::Withdrawal | Content::Datagram(_) => {}
         }
     }
 
@@ -218,10 +217,6 @@ impl Links {
     fn put_under_way(&mut self, takes: Duration, message: Message) {
         self.sent += 1;
         self.under_way.insert((self.now + takes, self.sent), message);
-    }
-
-    fn note(&mut self, event: fmt::Arguments<'_>) {
-        self.trace.note(self.now, event);
     }
 }
 

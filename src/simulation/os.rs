@@ -1,14 +1,20 @@
-//! Replaces the functions of the C library for random numbers and time, which everything here uses, even the standard library and tokio.
-//! On the thread of the simulation both come from the simulation, on all other threads from the kernel.
+//! Replaces the functions of the C library for random numbers, time and disk space. Even the standard library and tokio use them. On the
+//! thread of the simulation the results come from the simulation, on all other threads from the kernel.
 #![allow(unsafe_code, reason = "functions of the C library are replaced")]
 
 use std::cell::Cell;
-use std::ffi::{c_int, c_uint, c_void};
+use std::ffi::{c_char, c_int, c_uint, c_void};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use pannier_util::clock::Timestamp;
 use pannier_util::random::split_mix;
+
+/// The name of a node's data directory. A full disk affects only the files below it.
+pub const NODE_DIRECTORY: &str = "node-data";
+
+/// The time of the wall clocks at the start: 08:00 UTC.
+pub const START_TIME: Timestamp = Timestamp(1_800_000_000 * 1_000_000_000);
 
 static PANIC: OnceLock<String> = OnceLock::new();
 
@@ -16,8 +22,25 @@ thread_local! {
     // These are plain cells because they must also exist while a thread starts and ends.
     static SIMULATES: Cell<bool> = const { Cell::new(false) };
     static RANDOM: Cell<u64> = const { Cell::new(0) };
-    static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    static WALL_CLOCK: Cell<i64> = const { Cell::new(0) };
+    static KERNEL: Cell<Kernel> = const { Cell::new(Kernel::at(Duration::ZERO)) };
+}
+
+/// What the kernel of one machine says.
+#[derive(Clone, Copy)]
+pub struct Kernel {
+    /// The time since the simulation began.
+    pub elapsed: Duration,
+    pub uptime: Duration,
+    /// How far the wall clock is off, in nanoseconds.
+    pub clock_error: i64,
+    pub is_disk_full: bool,
+}
+
+impl Kernel {
+    /// A machine without faults.
+    pub const fn at(elapsed: Duration) -> Self {
+        Self { elapsed, uptime: elapsed, clock_error: 0, is_disk_full: false }
+    }
 }
 
 /// From now on this thread gets random numbers and time from the simulation.
@@ -33,10 +56,9 @@ pub fn panicked() -> Option<&'static str> {
     PANIC.get().map(String::as_str)
 }
 
-/// Sets the time since the simulation began, and the wall clock of the machine that runs next.
-pub fn set_clocks(elapsed: Duration, wall_clock: Timestamp) {
-    ELAPSED.set(elapsed);
-    WALL_CLOCK.set(wall_clock.0);
+/// Selects the machine that runs next.
+pub fn enter(kernel: Kernel) {
+    KERNEL.set(kernel);
 }
 
 #[unsafe(no_mangle)]
@@ -60,12 +82,40 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::time
         // SAFETY: the arguments are those of this call.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) } as c_int;
     }
+    let kernel = KERNEL.get();
     let nanoseconds = match clock {
-        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => WALL_CLOCK.get(),
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => (START_TIME + kernel.elapsed).0 + kernel.clock_error,
+        libc::CLOCK_BOOTTIME => kernel.uptime.as_nanos() as i64,
         // Not 0, so that instants before the start of the simulation can be computed.
-        _ => (ELAPSED.get() + Duration::from_secs(1_000_000)).as_nanos() as i64,
+        _ => (kernel.elapsed + Duration::from_secs(1_000_000)).as_nanos() as i64,
     };
     // SAFETY: the caller's pointer is to a `timespec`.
     unsafe { time.write(libc::timespec { tv_sec: nanoseconds.div_euclid(1_000_000_000), tv_nsec: nanoseconds.rem_euclid(1_000_000_000) }) };
     0
+}
+
+/// Only simulated nodes call this.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn statvfs(_path: *const c_char, result: *mut libc::statvfs) -> c_int {
+    // SAFETY: the structure consists of integers.
+    let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };
+    disk.f_frsize = 1 << 30;
+    disk.f_blocks = 100;
+    disk.f_bavail = if KERNEL.get().is_disk_full { 0 } else { 50 };
+    disk.f_bfree = disk.f_bavail;
+    // SAFETY: the caller's pointer is to such a structure.
+    unsafe { result.write(disk) };
+    0
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn write(file: c_int, buffer: *const c_void, length: usize) -> isize {
+    let is_of_node =
+        || std::fs::read_link(format!("/proc/self/fd/{file}")).is_ok_and(|path| path.iter().any(|part| part == NODE_DIRECTORY));
+    if KERNEL.get().is_disk_full && is_of_node() {
+        nix::errno::Errno::ENOSPC.set();
+        return -1;
+    }
+    // SAFETY: the arguments are those of this call.
+    unsafe { libc::syscall(libc::SYS_write, file, buffer, length) as isize }
 }

@@ -28,6 +28,10 @@ impl Rng {
         self.of(0..length as u64) as usize
     }
 
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.index(choices.len())]
+    }
+
     /// Returns `true` this many times in a thousand.
     pub fn per_mille(&mut self, times: u64) -> bool {
         self.of(0..1000) < times

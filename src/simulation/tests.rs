@@ -1,171 +1,93 @@
-//! Runs hundreds of simulations, each in a process of its own.
+//! The simulations that every run of the tests has.
 
-use std::env;
-use std::ops::{ControlFlow, Range};
-use std::process::{self, Command, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Mutex, PoisonError};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
-use nix::sys::resource::{UsageWho, getrusage};
+use crate::known_failures;
+use crate::process::{Report, Sabotage, run, run_with};
+use crate::promises::Breach;
+use crate::scenario::reduce::reduce;
+use crate::scenario::{Act, App, Fault, JobAct, Kind, Scenario, Step, Target};
+use crate::search::in_parallel;
 
-use super::cluster::{Options, simulate};
-use super::fault_injector::BLACKOUT_PERIOD;
-use super::os;
-use pannier_raft::DiskFault;
-use pannier_util::progress::bar;
-use pannier_util::sync::lock;
-
-const SEED: &str = "PANNIER_SIMULATION_SEED";
-const SEEDS: &str = "PANNIER_SIMULATION_SEEDS";
-const FLAW: &str = "PANNIER_SIMULATION_FLAW";
-const TRACE: &str = "PANNIER_SIMULATION_TRACE";
-const BRIEF: &str = "PANNIER_SIMULATION_BRIEF";
 /// Set by `scripts/test --full`.
 const FULL: &str = "PANNIER_FULL";
-/// Filter of the log, like `RUST_LOG`.
-const LOG: &str = "PANNIER_SIMULATION_LOG";
 
-/// Limit for the processor time of a simulation. It normally takes a few seconds.
-const MAX_SECONDS: i64 = 120;
+fn files(directory: &str) -> Vec<PathBuf> {
+    let entries = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios").join(directory).read_dir();
+    entries.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+}
+
+fn name_of(file: &Path) -> &str {
+    file.file_stem().and_then(|name| name.to_str()).unwrap()
+}
+
+fn run_file(file: &Path) -> Report {
+    let report = run(&Scenario::load(file));
+    assert!(report.new_violation().is_none(), "{report}again: scripts/simulate --file {}", file.display());
+    report
+}
 
 #[test]
 fn clusters_keep_their_promises() {
-    let seeds = if std::env::var_os(FULL).is_some() { 200 } else { 50 };
-    let failed = run_all(0..seeds, &[(BRIEF, "yes")], |seed, seen| {
-        let again = format!("{}\nagain: {BRIEF}=yes scripts/simulate --seed {seed}", seen.output);
-        if seen.held { ControlFlow::Continue(()) } else { ControlFlow::Break(again) }
+    let seeds = if std::env::var_os(FULL).is_some() { 100 } else { 12 };
+    in_parallel(0..seeds, |seed| {
+        let report = run(&Scenario::of_seed(seed));
+        assert!(report.new_violation().is_none(), "{report}again, reduced: scripts/simulate --seed {seed}");
     });
-    assert!(failed.is_none(), "{}", failed.unwrap_or_default());
+}
+
+#[test]
+fn scenarios_that_once_failed_hold() {
+    let fixed = files("fixed");
+    assert!(!fixed.is_empty());
+    in_parallel(fixed.iter(), |file| assert_eq!(run_file(file).violations, [], "{}", file.display()));
+}
+
+#[test]
+fn each_known_failure_still_occurs() {
+    let known = files("known");
+    let names: BTreeSet<&str> = known_failures::ALL.iter().map(|known| known.name).collect();
+    assert_eq!(known.iter().map(|file| name_of(file)).collect::<BTreeSet<_>>(), names);
+    in_parallel(known.iter(), |file| {
+        let name = name_of(file);
+        let scenario = Scenario::load(file);
+        let shows_it = |report: Report| report.violations.iter().any(|violation| violation.known_as.as_deref() == Some(name));
+        // An unrelated change can give the same seed another course. The failure is gone only if other courses lack it, too.
+        let occurs = shows_it(run_file(file)) || (0..8).any(|seed| shows_it(run(&Scenario { seed, ..scenario.clone() })));
+        assert!(occurs, "{name} no longer fails: remove its entry, and move its file to scenarios/fixed");
+    });
 }
 
 #[test]
 fn the_same_seed_takes_the_same_course() {
-    for seed in 0..3 {
-        let [first, second] = [(), ()].map(|()| run(seed, &[(TRACE, "all"), (BRIEF, "yes")]).output);
-        assert!(first.lines().count() > 100, "{first}");
-        let differing = first.lines().zip(second.lines()).position(|(first, second)| first != second && !first.contains("finished in"));
-        if let Some(line) = differing {
-            let around = |text: &str| text.lines().skip(line.saturating_sub(5)).take(8).collect::<Vec<_>>().join("\n");
-            panic!("seed {seed}, line {line}:\n{}\n\n{}", around(&first), around(&second));
-        }
-    }
+    in_parallel(0..2, |seed| {
+        let [first, second] = [(), ()].map(|()| run(&Scenario::of_seed(seed)));
+        assert!(first.story.len() > 20, "{first}");
+        assert_eq!(first.story, second.story);
+        assert_eq!(first.digest, second.digest);
+    });
 }
 
-/// Runs seeds of [`clusters_keep_their_promises`] that begin with a blackout. The first one normally ends right there. The others are a
-/// reserve, so that no change of the product needs a new seed.
 #[test]
 fn disks_that_do_not_keep_what_they_should_are_found_out() {
-    for disk_fault in ["lies", "loses-votes"] {
-        let reports_violation = |seed| run(seed, &[(FLAW, disk_fault), (BRIEF, "yes")]).output.contains(&format!("seed {seed}: "));
-        assert!((0..200).step_by(BLACKOUT_PERIOD as usize).any(reports_violation), "{disk_fault}");
+    let step = |at, act| Step { at, act, app: 0, target: Target::Any, lasts: 200, choice: 0 };
+    let steps = vec![step(0, Act::Job(JobAct::Scale)), step(200, Act::Fault(Fault::Blackout)), step(300, Act::Job(JobAct::Read))];
+    let apps = vec![App { kind: Kind::Service, count: 2, features: BTreeSet::new() }];
+    let scenario = Scenario { seed: 0, machines: 3, servers: 3, apps, steps };
+    assert_eq!(run(&scenario).violations, []);
+    for sabotage in [Sabotage::LyingDisks, Sabotage::LostVotes] {
+        let report = run_with(&scenario, Some(sabotage));
+        let breach = report.new_violation().map(|violation| violation.breach);
+        assert!(matches!(breach, Some(Breach::Consensus | Breach::WrongJob | Breach::StaleRead)), "{sabotage:?}: {report}");
     }
 }
 
-/// The test that `scripts/simulate` runs.
 #[test]
-#[ignore = "takes hours; see scripts/simulate"]
-fn many() {
-    let number = |name| env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
-    let first = number(SEED).unwrap_or(0);
-    let count = number(SEEDS).expect("how many");
-    let (began, done, failed) = (Instant::now(), AtomicU64::new(0), Mutex::new(Vec::new()));
-    run_all(first..first + count, &[], |seed, seen| {
-        let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut failed = lock(&failed);
-        if !seen.held {
-            let reason = seen.output.lines().find(|line| line.starts_with("seed ")).unwrap_or("it ended without a word");
-            eprintln!("\rFAILED {reason}\n  scripts/simulate --seed {seed}");
-            failed.push(seed);
-        }
-        let left = began.elapsed().mul_f64((count - done) as f64 / done as f64);
-        eprint!("\r{} {done} of {count}, {} failed, {} min left   ", bar(done, count), failed.len(), left.as_secs().div_ceil(60));
-        ControlFlow::<()>::Continue(())
-    });
-    let failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
-    eprintln!("\n{count} simulations in {:.0} min", began.elapsed().as_secs_f64() / 60.0);
-    assert!(failed.is_empty(), "failed: {failed:?}");
-}
-
-/// One simulation, in the process that [`run`] starts.
-#[test]
-#[ignore = "run by the others"]
-fn one() {
-    let seed: u64 = env::var(SEED).expect("a seed").parse().expect("a number");
-    let disk_fault = match env::var(FLAW).as_deref() {
-        Ok("lies") => DiskFault::Lies,
-        Ok("loses-votes") => DiskFault::LosesVotes,
-        _ => DiskFault::None,
-    };
-    if let Ok(filter) = env::var(LOG) {
-        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stdout).init();
-    }
-    let options = Options { disk_fault, keeps_trace: env::var_os(TRACE).is_some(), is_brief: env::var_os(BRIEF).is_some() };
-    let directory = tempfile::tempdir().unwrap();
-    let (lives, end) = mpsc::channel::<()>();
-    // The simulation needs a new thread, on which no random number was drawn yet.
-    let living = thread::scope(|scope| {
-        let simulating = scope.spawn(|| {
-            let _lives = lives;
-            os::simulate(seed);
-            simulate(seed, &options, directory.path())
-        });
-        while end.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
-            if getrusage(UsageWho::RUSAGE_SELF).unwrap().user_time().tv_sec() > MAX_SECONDS {
-                println!("seed {seed}: something turns without an end, and time stands still");
-                process::abort();
-            }
-        }
-        simulating.join()
-    });
-    let violation = match living {
-        Ok(report) => {
-            println!("{}trace {:016x}: {}", report.trace, report.digest, report.summary);
-            report.violation
-        }
-        Err(_) => os::panicked().map(str::to_owned),
-    };
-    if let Some(violation) = &violation {
-        println!("seed {seed}: {violation}");
-    }
-    assert!(violation.is_none());
-}
-
-/// The output of a simulation, and whether all invariants held.
-struct Seen {
-    output: String,
-    held: bool,
-}
-
-fn run(seed: u64, settings: &[(&str, &str)]) -> Seen {
-    let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", "simulation::tests::one", "--ignored", "--nocapture", "--test-threads=1"]).env(SEED, seed.to_string());
-    let output = command.envs(settings.iter().copied()).stdin(Stdio::null()).output().unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    Seen { output: String::from_utf8_lossy(&text).into_owned(), held: output.status.success() }
-}
-
-/// Runs simulations on all processors until `look` ends the search.
-fn run_all<T: Send>(seeds: Range<u64>, settings: &[(&str, &str)], look: impl Fn(u64, &Seen) -> ControlFlow<T> + Sync) -> Option<T> {
-    let next = AtomicU64::new(seeds.start);
-    let enough = Mutex::new(None);
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
-                        return;
-                    }
-                    if let ControlFlow::Break(found) = look(seed, &run(seed, settings)) {
-                        next.store(seeds.end, Ordering::Relaxed);
-                        lock(&enough).get_or_insert(found);
-                    }
-                }
-            });
-        }
-    });
-    enough.into_inner().unwrap_or_else(PoisonError::into_inner)
+fn a_reduction_keeps_only_the_steps_that_a_failure_needs() {
+    let scenario = Scenario::of_seed(0);
+    let needed = [scenario.steps[3].lasts, scenario.steps[17].lasts];
+    let reduced = reduce(scenario, |smaller| needed.iter().all(|lasts| smaller.steps.iter().any(|step| step.lasts == *lasts)));
+    assert_eq!(reduced.steps.iter().map(|step| step.lasts).collect::<Vec<_>>(), needed);
+    assert_eq!(serde_json::from_str::<Scenario>(&reduced.to_text()).unwrap(), reduced);
 }

@@ -1,0 +1,126 @@
+//! Btrfs in plain directories. A snapshot is a copy, and the content of an image that is not mounted lies beside its mount point.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Seek as _, Write as _};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::statvfs::statvfs;
+
+use super::RECORDS;
+use pannier_files::removal::remove_tree;
+use pannier_util::sync::lock;
+use pannier_volumes::VolumeError;
+use pannier_volumes::system::{Subvolume, System};
+
+pub static BTRFS: FakeBtrfs = FakeBtrfs { mounted: Mutex::new(BTreeSet::new()) };
+
+pub struct FakeBtrfs {
+    mounted: Mutex<BTreeSet<OsString>>,
+}
+
+impl FakeBtrfs {
+    fn execute(&self, program: &str, arguments: &[&str]) -> io::Result<()> {
+        let last = Path::new(arguments[arguments.len() - 1]);
+        let unmounted = last.with_extension("unmounted");
+        match (program, arguments) {
+            ("mkfs.btrfs", _) => {
+                if unmounted.exists() {
+                    remove_tree(&unmounted)?;
+                }
+                fs::create_dir(unmounted)
+            }
+            ("mount", _) => {
+                fs::rename(unmounted, last)?;
+                lock(&self.mounted).insert(last.into());
+                Ok(())
+            }
+            ("umount", _) => {
+                fs::rename(last, unmounted)?;
+                lock(&self.mounted).remove(last.as_os_str());
+                fs::create_dir(last)
+            }
+            ("btrfs", ["subvolume", "create", _]) => fs::create_dir(last),
+            ("btrfs", ["subvolume", "delete", _]) => remove_tree(last),
+            ("btrfs", ["subvolume", "snapshot", .., source, _]) => store(last, &read(Path::new(source))?),
+            _ => panic!("{program} {arguments:?} is not simulated"),
+        }
+    }
+}
+
+/// The content of a volume. It has no file before its first task.
+pub(super) fn read(directory: &Path) -> io::Result<Vec<u8>> {
+    fs::metadata(directory)?;
+    Ok(fs::read(directory.join(RECORDS)).unwrap_or_default())
+}
+
+/// An image has its own space. So this avoids `write`, which fails on a full disk.
+fn store(subvolume: &Path, records: &[u8]) -> io::Result<()> {
+    fs::create_dir(subvolume)?;
+    std::os::unix::fs::FileExt::write_all_at(&File::create(subvolume.join(RECORDS))?, records, 0)
+}
+
+/// A stream has a line with the snapshot's name, one with that of its base, and all records.
+pub(super) fn send(snapshot: &Path, base: Option<&Path>) -> io::Result<File> {
+    let mut stream = File::from(memfd_create("snapshot", MFdFlags::empty())?);
+    for path in [Some(snapshot), base] {
+        writeln!(stream, "{}", path.and_then(Path::file_name).unwrap_or_default().display())?;
+    }
+    stream.write_all(&read(snapshot)?)?;
+    stream.rewind()?;
+    Ok(stream)
+}
+
+/// Returns the records.
+pub(super) fn receive(stream: &[u8], directory: &Path) -> io::Result<Vec<u8>> {
+    let [name, base, records] = stream.splitn(3, |byte| *byte == b'\n').collect::<Vec<_>>()[..] else {
+        return Err(io::ErrorKind::InvalidData.into());
+    };
+    let path_of = |name| directory.join(&*String::from_utf8_lossy(name));
+    if !path_of(base).exists() {
+        return Err(io::Error::other("cannot find parent subvolume"));
+    }
+    store(&path_of(name), records)?;
+    Ok(records.to_vec())
+}
+
+impl System for FakeBtrfs {
+    fn check_support(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    fn run(&self, program: &'static str, arguments: &[OsString]) -> Result<(), VolumeError> {
+        let arguments: Vec<&str> = arguments.iter().filter_map(|argument| argument.to_str()).collect();
+        self.execute(program, &arguments).map_err(|error| VolumeError::Program { program, message: error.to_string() })
+    }
+
+    fn is_mount_point(&self, path: &Path) -> bool {
+        lock(&self.mounted).contains(path.as_os_str())
+    }
+
+    fn is_subvolume(&self, path: &Path) -> bool {
+        path.is_dir()
+    }
+
+    /// Tasks only append, and [`receive`] stores all or nothing.
+    fn subvolume(&self, path: &Path) -> io::Result<Subvolume> {
+        Ok(Subvolume { last_change: read(path)?.len() as u64, is_received: true })
+    }
+
+    fn file_systems(&self) -> Option<Vec<PathBuf>> {
+        None
+    }
+
+    fn available(&self, path: &Path) -> io::Result<u64> {
+        let disk = statvfs(path)?;
+        Ok(disk.blocks_available() * disk.fragment_size())
+    }
+
+    fn allocate(&self, _: &File, _: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,12 @@
+//! What a real node finds around itself on a simulated machine.
+
+mod backups;
+pub mod btrfs;
+mod driver;
+pub mod host;
+mod journal;
+pub mod peers;
+mod runtime;
+
+/// The only file in a volume.
+const RECORDS: &str = "records";

@@ -1,0 +1,116 @@
+//! The transfers of volumes between nodes. Real agents relay them through the servers.
+
+use std::io::{self, Read as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, ready};
+use futures_util::{StreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+
+use super::host::FakeHost;
+use crate::network::Address;
+use crate::scenario::Feature;
+use crate::world::machine_of;
+use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
+use pannier_model::volume_move::PassRequest;
+use pannier_model::{AllocId, NodeId, VolumeId};
+use pannier_node::{DataStream, NoData, OtherNodes};
+use pannier_rpc::RpcError;
+
+pub const PATH: &str = "/simulation/peer";
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A complete copy of a large volume has so many pieces. The source must be reachable for each.
+const PIECES: usize = 24;
+const PIECE_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Serialize, Deserialize)]
+pub enum PeerRequest {
+    Pass(#[serde(with = "PassFields")] PassRequest),
+    Offer(VolumeId, SnapshotRequest),
+    Snapshot(NodeId, Snapshot),
+    Piece,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "PassRequest")]
+struct PassFields {
+    number: u32,
+    volume: VolumeId,
+    base: Option<u64>,
+    is_last: bool,
+}
+
+fn failed(error: impl ToString) -> RpcError {
+    RpcError::Failed(error.to_string())
+}
+
+pub async fn respond(host: Arc<FakeHost>, request: PeerRequest) -> Result<Vec<u8>, RpcError> {
+    host.use_disk().await;
+    let node = host.context.world().machines[host.machine].node.upgrade().ok_or_else(|| failed("the node does not run"))?;
+    let mut file = match request {
+        PeerRequest::Pass(request) => node.volume_pass(request).map_err(failed)?,
+        PeerRequest::Snapshot(standby, snapshot) => node.send_snapshot(standby, snapshot).map_err(failed)?,
+        PeerRequest::Offer(set, request) => {
+            return serde_json::to_vec(&node.offer_snapshots(set, request).await.map_err(failed)?).map_err(failed);
+        }
+        PeerRequest::Piece => return Ok(Vec::new()),
+    };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).map_err(failed)?;
+    Ok(bytes)
+}
+
+impl FakeHost {
+    async fn ask(&self, node: NodeId, request: PeerRequest) -> Result<Vec<u8>, RpcError> {
+        self.context.network.channel(Address::Node(self.machine), Address::Node(machine_of(node))).call(PATH, request, TIMEOUT).await
+    }
+
+    async fn stream(&self, node: NodeId, request: PeerRequest, is_large: bool) -> Result<DataStream, NoData> {
+        let bytes = self.ask(node, request).await.map_err(|error| NoData::Unreachable(error.to_string()))?;
+        let host = self.shared();
+        let transfer = async move {
+            for _ in 0..if is_large { PIECES } else { 0 } {
+                tokio::time::sleep(PIECE_TIME).await;
+                host.ask(node, PeerRequest::Piece).await.map_err(io::Error::other)?;
+            }
+            Ok(bytes.into())
+        };
+        Ok(stream::once(transfer).boxed())
+    }
+
+    /// The data has grown since the set-up, which is over when the first step begins.
+    fn is_large(&self, id: VolumeId) -> bool {
+        let world = self.context.world();
+        let has_it = |app| world.app(app).has(Feature::LargeData) && world.volume(app, 0).is_some_and(|volume| volume.id == id);
+        !world.episodes.is_empty() && (0..world.apps.len()).any(has_it)
+    }
+}
+
+impl OtherNodes for FakeHost {
+    fn data_of(&self, _: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>> {
+        Box::pin(ready(Err(NoData::Unreachable("simulated allocations leave no data".to_owned()))))
+    }
+
+    fn pass_of(&self, source: NodeId, request: PassRequest) -> BoxFuture<'_, Result<DataStream, NoData>> {
+        Box::pin(self.stream(source, PeerRequest::Pass(request), request.base.is_none() && self.is_large(request.volume)))
+    }
+
+    fn snapshots_of(&self, primary: NodeId, set: VolumeId, request: SnapshotRequest) -> BoxFuture<'_, Result<SnapshotOffer, String>> {
+        Box::pin(async move {
+            let offer = self.ask(primary, PeerRequest::Offer(set, request)).await.map_err(|error| error.to_string())?;
+            serde_json::from_slice(&offer).map_err(|error| error.to_string())
+        })
+    }
+
+    fn snapshot_data(&self, primary: NodeId, standby: NodeId, snapshot: &Snapshot) -> BoxFuture<'_, Result<DataStream, NoData>> {
+        let is_large = snapshot.base.is_none() && self.is_large(snapshot.volume);
+        Box::pin(self.stream(primary, PeerRequest::Snapshot(standby, snapshot.clone()), is_large))
+    }
+
+    fn send_logs(&self, _: NodeId, _: Vec<u8>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(ready(Err("simulated tasks write no logs".to_owned())))
+    }
+}

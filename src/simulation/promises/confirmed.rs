@@ -1,0 +1,80 @@
+//! "confirmed": a confirmed write has had its effect, exactly once.
+
+use super::{Breach, Violation};
+use crate::scenario::job_file::release_of;
+use crate::scenario::job_key;
+use crate::tasks::Task;
+use crate::world::World;
+use pannier_model::Job;
+use pannier_model::actor::ActorKind;
+use pannier_state::State;
+
+/// What the owner of an application knows.
+#[derive(Debug, Default)]
+pub struct Requests {
+    /// The last confirmed change of the job, with its index.
+    pub confirmed: Option<(u64, Expectation)>,
+    /// The change that has no response yet.
+    pub asked: Option<Expectation>,
+    pub secret: Option<String>,
+    /// The confirmed dispatches.
+    pub orders: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Expectation {
+    Version { release: usize, count: u32 },
+    Count(u32),
+    Stopped,
+}
+
+impl Expectation {
+    pub fn of(job: &Job) -> Self {
+        if job.stop { Self::Stopped } else { Self::Version { release: release_of(job), count: job.groups[0].count } }
+    }
+
+    fn holds(self, state: &State, app: usize) -> bool {
+        let versions = state.job_versions(&job_key(app));
+        let requested = versions.iter().find(|job| job.stop || !is_automatic(job));
+        match self {
+            Self::Stopped => versions.first().is_none_or(|job| job.stop),
+            Self::Count(count) => requested.is_some_and(|job| !job.stop && job.groups[0].count == count),
+            Self::Version { .. } => requested.is_some_and(|job| Self::of(job) == self),
+        }
+    }
+}
+
+/// Whether an automatic revert has registered this version.
+pub fn is_automatic(job: &Job) -> bool {
+    job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert)
+}
+
+/// Checks the state of one server.
+pub fn check_state(world: &World, state: &State) -> Result<(), Violation> {
+    for (app, record) in world.apps.iter().enumerate() {
+        let Some((index, confirmed)) = record.requests.confirmed else { continue };
+        let mut possible = record.requests.asked.into_iter().chain([confirmed]);
+        if state.index() >= index && !possible.any(|expectation| expectation.holds(state, app)) {
+            let found = state.job(&job_key(app)).map(|job| Expectation::of(job));
+            let text = format!("at index {} it is {found:?}, but {confirmed:?} was confirmed at {index}", state.index());
+            return Err(Violation::of_app(Breach::WrongJob, app, text));
+        }
+    }
+    Ok(())
+}
+
+/// `floor` had been confirmed before the read began.
+pub fn check_read(world: &mut World, index: u64, floor: u64) {
+    if index < floor {
+        world.report(Violation::new(Breach::StaleRead, format!("a read had the index {index}, after {floor} was confirmed")));
+    }
+}
+
+pub fn check_run(world: &World, task: &Task) -> Option<Violation> {
+    task.order.as_ref()?;
+    // The result of an instance can be lost with its node.
+    let may_be_repeated = world.episodes.iter().any(|episode| episode.act.is_fault() || episode.act.is_drain());
+    let is_twin = |other: &&Task| other.order == task.order && (other.job != task.job || (other.has_succeeded() && !may_be_repeated));
+    let twin = world.instances(task.app).find(is_twin)?;
+    Some(Violation::of_task(Breach::RunsTwice, task, format_args!("repeats the dispatch of {twin}")))
+}

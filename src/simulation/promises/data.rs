@@ -1,0 +1,144 @@
+//! "one writer" and "bounded loss". A task appends a record to its volume each second, after it has compared the volume with all that was
+//! written before.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write as _;
+use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
+
+use super::{Breach, Violation};
+use crate::faults::MAX_CLOCK_ERROR;
+use crate::os::START_TIME;
+use crate::scenario::{Act, Fault, Feature};
+use crate::tasks::Task;
+use crate::world::{Episode, World, machine_of};
+
+/// The number of the task, and the second of the write.
+type Record = [u8; 8];
+
+/// The stated times may be off by the interval of the reports.
+const PRECISION: Duration = Duration::from_secs(4);
+
+/// The default of `max_lag`, less the time of a failover.
+const USABLE_AGE: Duration = Duration::from_secs(200);
+
+/// What a volume must contain.
+#[derive(Default)]
+pub struct History {
+    records: Vec<Record>,
+    /// How often users have allowed it to return to a backup.
+    pub ordered_restores: usize,
+    /// The last record that each standby has received.
+    copies: BTreeMap<usize, Record>,
+}
+
+fn writer(record: Record) -> usize {
+    (u64::from_be_bytes(record) >> 32) as usize
+}
+
+fn time(record: Record) -> Duration {
+    Duration::from_secs(u64::from_be_bytes(record) & u64::from(u32::MAX))
+}
+
+fn read(file: &File) -> Vec<u8> {
+    let mut bytes = vec![0; file.metadata().unwrap().len() as usize];
+    file.read_exact_at(&mut bytes, 0).unwrap();
+    bytes
+}
+
+pub fn write_record(world: &mut World, number: usize) {
+    let task = &world.tasks[number];
+    let Some(file) = task.records.clone() else { return };
+    if world.faults(task.machine).any(|fault| matches!(fault, Fault::FullDisk | Fault::HungDisk)) {
+        return;
+    }
+    let name = world.volume_name(task.app, task.instance);
+    let mut history = world.volumes.remove(&name).unwrap_or_default();
+    let found = read(&file);
+    if let Some(violation) = history.check(world, number, &found) {
+        world.report(violation);
+    }
+    let record = ((number as u64) << 32 | world.now.as_secs()).to_be_bytes();
+    (&*file).write_all(&record).unwrap();
+    history.records = [found.as_chunks().0, &[record]].concat();
+    world.volumes.insert(name, history);
+}
+
+pub fn note_copy(world: &mut World, machine: usize, content: &[u8]) {
+    let Some(last) = content.last_chunk().copied() else { return };
+    let task = &world.tasks[writer(last)];
+    let name = world.volume_name(task.app, task.instance);
+    world.volumes.entry(name).or_default().copies.insert(machine, last);
+}
+
+impl History {
+    fn check(&mut self, world: &World, number: usize, found: &[u8]) -> Option<Violation> {
+        let task = &world.tasks[number];
+        let last = *self.records.last()?;
+        let previous = &world.tasks[writer(last)];
+        if writer(last) > number {
+            return Some(Violation::of_task(Breach::TwoWriters, task, format_args!("writes after {previous}")));
+        }
+        if found == self.records.as_flattened() {
+            return None;
+        }
+        if self.ordered_restores > 0 && world.backups.values().flatten().any(|backup| backup == found) {
+            self.ordered_restores -= 1;
+            self.copies.clear();
+            return None;
+        }
+        let kept = found.len() / size_of::<Record>();
+        if !world.app(task.app).has(Feature::Standby) || kept == 0 || !self.records.as_flattened().starts_with(found) {
+            return Some(Violation::of_task(
+                Breach::OlderData,
+                task,
+                format_args!("finds {kept} records instead of {}", self.records.len()),
+            ));
+        }
+        check_loss(world, task, &self.records[kept..])
+    }
+
+    /// Whether a standby that can run the application has received a recent copy.
+    pub fn has_usable_copy(&self, world: &World, app: usize, at: Duration) -> bool {
+        let is_usable = |(machine, record): (&usize, &Record)| {
+            let is_of_last_machine = self.last_machine(world) == Some(world.tasks[writer(*record)].machine);
+            is_of_last_machine
+                && time(*record) + USABLE_AGE > at
+                && world.can_have_images(*machine, app)
+                && !world.has_fault(*machine, Fault::Death)
+        };
+        self.copies.iter().any(is_usable)
+    }
+
+    /// Where the last record was written.
+    pub fn last_machine(&self, world: &World) -> Option<usize> {
+        Some(world.tasks[writer(*self.records.last()?)].machine)
+    }
+}
+
+fn check_loss(world: &World, task: &Task, lost: &[Record]) -> Option<Violation> {
+    let (first, last) = (*lost.first()?, *lost.last()?);
+    let machine = world.tasks[writer(last)].machine;
+    let violation = |breach, reason: &str| {
+        let predicate = format!("lacks the records from {:?} to {:?}, {reason}", time(first), time(last));
+        Some(Violation { machine: Some(machine), ..Violation::of_task(breach, task, predicate) })
+    };
+    // A machine is also isolated if its servers and its standby are offline.
+    let is_cause = |episode: &Episode| {
+        matches!(episode.act, Act::Fault(Fault::Offline | Fault::LongOffline | Fault::LossyNetwork))
+            || episode.fault_of(machine).is_some_and(|fault| fault.cuts_power() || fault == Fault::HungDisk)
+    };
+    if !world.episodes_since(time(first)).any(is_cause) {
+        return violation(Breach::LossWithoutCause, "although no machine or disk was dead or isolated");
+    }
+    let are_clocks_wrong = world.episodes_since(time(first)).any(|episode| episode.act == Act::Fault(Fault::WrongClock));
+    let tolerance = if are_clocks_wrong { PRECISION + MAX_CLOCK_ERROR } else { PRECISION };
+    let failovers = &world.volume(task.app, task.instance)?.standby.as_ref()?.failovers;
+    let stated = failovers.iter().filter(|row| machine_of(row.from) == machine).filter_map(|row| row.loss);
+    match stated.filter(|loss| loss.copied_at <= START_TIME + time(first) + tolerance).map(|loss| loss.last_seen_at).max() {
+        None => violation(Breach::LossUnstated, "which the status counts as copied"),
+        Some(end) if end + tolerance < START_TIME + time(last) => violation(Breach::LossUnderstated, "but the stated loss ends earlier"),
+        Some(_) => None,
+    }
+}

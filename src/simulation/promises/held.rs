@@ -1,0 +1,47 @@
+//! "held": a node runs only the version that its hold, stage and window allow.
+
+use super::{Breach, Violation};
+use crate::scenario::job_file::{OBSERVATION, PILOT, WINDOW_OPENS, release_of};
+use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct};
+use crate::tasks::Task;
+use crate::world::World;
+
+/// Whether the task's machine has a hold that is older than this release.
+fn is_held_against(world: &World, task: &Task, release: usize) -> bool {
+    let mut holds =
+        world.episodes_since(world.now).filter(|episode| episode.act == Act::Node(NodeAct::Hold) && episode.machine == task.machine);
+    world.app(task.app).kind.serves() && holds.any(|hold| hold.from < world.releases[release].requested_at)
+}
+
+pub fn check_hold(world: &World, task: &Task) -> Option<Violation> {
+    is_held_against(world, task, task.release)
+        .then(|| Violation::of_task(Breach::HeldNodeChanged, task, "starts during a hold that is older than its release"))
+}
+
+/// For the stop of a working instance that no fault explains.
+pub fn check_stop(world: &World, task: &Task) -> Option<Violation> {
+    let is_drained = world.episodes.iter().any(|episode| episode.act.is_drain() && episode.machine == task.machine);
+    let has_other_reason =
+        is_drained || world.has_ordered(task.app, &[JobAct::ChangeSecret, JobAct::MistypeSecret, JobAct::SwitchToStandby, JobAct::Scale]);
+    let is_for_release = !has_other_reason && is_held_against(world, task, release_of(world.job(task.app)?));
+    is_for_release.then(|| Violation::of_task(Breach::HeldNodeChanged, task, "is stopped for a release during a hold"))
+}
+
+pub fn check_turn(world: &World, task: &Task) -> Option<Violation> {
+    let app = world.app(task.app);
+    let previous = world.instances(task.app).filter(|other| other.machine == task.machine).last()?;
+    if task.release <= previous.release {
+        return None;
+    }
+    // An instance that has failed or was stopped is replaced at once.
+    let is_disturbed = world.episodes.iter().any(|episode| episode.act.is_fault() || episode.act.is_drain());
+    let may_have_ended = is_disturbed || world.has_ordered(task.app, &[JobAct::Stop, JobAct::MistypeSecret]);
+    if app.has(Feature::Windows) && world.now < WINDOW_OPENS && world.behaviour(previous) == Behaviour::Good && !may_have_ended {
+        return Some(Violation::of_task(Breach::WindowIgnored, task, "starts before the window"));
+    }
+    let has_passed = |other: &Task| other.machine == PILOT && other.release == task.release && other.started_at + OBSERVATION <= world.now;
+    // The instances of a service may all be elsewhere, and a drained pilot has none.
+    let has_pilot = app.kind == Kind::System && !world.episodes.iter().any(|episode| episode.act.is_drain() && episode.machine == PILOT);
+    let is_early = app.has(Feature::Stages) && has_pilot && task.machine != PILOT && !world.instances(task.app).any(has_passed);
+    is_early.then(|| Violation::of_task(Breach::StageSkipped, task, "starts before the pilot was observed"))
+}

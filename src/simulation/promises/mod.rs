@@ -1,0 +1,153 @@
+//! The checks. They judge what tasks and users have seen, and never trust a verdict of the product. Only `consensus` and `audit` look at
+//! the state for its own sake.
+
+mod audit;
+pub mod confirmed;
+pub mod consensus;
+pub mod data;
+mod held;
+mod order;
+mod owned;
+pub mod planned;
+pub mod recovers;
+pub mod told;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::known_failures;
+use crate::tasks::{Role, Task};
+use crate::world::World;
+use pannier_model::AllocId;
+
+/// A way to break a promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Breach {
+    Panic,
+    Consensus,
+    InvalidState,
+    WrongJob,
+    StaleRead,
+    ValidRequestRefused,
+    RunsTwice,
+    OldSecret,
+    TooManyStopped,
+    TooManyRunning,
+    HeldNodeChanged,
+    StageSkipped,
+    WindowIgnored,
+    MixedReleases,
+    StartedBeforeDependency,
+    TwoWriters,
+    OlderData,
+    LossWithoutCause,
+    LossUnstated,
+    LossUnderstated,
+    StartedUnprepared,
+    TooFewInstances,
+    TooManyInstances,
+    UnfinishedRun,
+    Unsettled,
+    NotSpread,
+    SilentOutage,
+    BadReleaseIsStable,
+    UntrueStatus,
+    ForeignResource,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Violation {
+    pub breach: Breach,
+    pub app: Option<usize>,
+    pub machine: Option<usize>,
+    #[serde(skip)]
+    pub allocation: Option<AllocId>,
+    pub text: String,
+    /// The name of the known failure that explains it.
+    pub known_as: Option<String>,
+}
+
+impl Breach {
+    fn promise(self) -> &'static str {
+        use Breach::*;
+        match self {
+            Panic | Consensus | InvalidState => "sound",
+            WrongJob | StaleRead | ValidRequestRefused | RunsTwice | OldSecret => "confirmed",
+            TooManyStopped | TooManyRunning => "planned",
+            HeldNodeChanged | StageSkipped | WindowIgnored => "held",
+            MixedReleases | StartedBeforeDependency => "whole",
+            TwoWriters | OlderData => "one writer",
+            LossWithoutCause | LossUnstated | LossUnderstated => "bounded loss",
+            StartedUnprepared | TooFewInstances | TooManyInstances | UnfinishedRun | Unsettled | NotSpread => "recovers",
+            SilentOutage | BadReleaseIsStable | UntrueStatus => "told",
+            ForeignResource => "owned",
+        }
+    }
+}
+
+impl Violation {
+    pub fn new(breach: Breach, text: impl Into<String>) -> Self {
+        Self { breach, app: None, machine: None, allocation: None, text: text.into(), known_as: None }
+    }
+
+    pub fn of_app(breach: Breach, app: usize, text: impl fmt::Display) -> Self {
+        Self { app: Some(app), ..Self::new(breach, format!("app-{app}: {text}")) }
+    }
+
+    pub fn of_task(breach: Breach, task: &Task, predicate: impl fmt::Display) -> Self {
+        Self {
+            app: Some(task.app),
+            machine: Some(task.machine),
+            allocation: Some(task.allocation),
+            ..Self::new(breach, format!("{task} {predicate}"))
+        }
+    }
+
+    pub fn is_new(&self) -> bool {
+        self.known_as.is_none()
+    }
+
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.breach == other.breach && self.known_as == other.known_as
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\"{}\" is broken ({:?}): {}", self.breach.promise(), self.breach, self.text)?;
+        self.known_as.iter().try_for_each(|name| write!(f, " [known: {name}]"))
+    }
+}
+
+impl World {
+    pub fn report(&mut self, mut violation: Violation) {
+        violation.known_as = known_failures::explain(self, &violation).map(str::to_owned);
+        if !self.violations.iter().any(|earlier| earlier.is_like(&violation)) {
+            self.tell(&violation);
+            let status = violation.app.map(|app| told::status(self, app)).unwrap_or_default();
+            status.iter().for_each(|line| self.tell(format_args!("  status: {line}")));
+            self.violations.push(violation);
+        }
+    }
+}
+
+/// The task is not among those of `world` yet.
+pub fn check_start(world: &mut World, task: &Task) {
+    if task.role != Role::Main {
+        return;
+    }
+    for check in [
+        confirmed::check_run,
+        held::check_hold,
+        held::check_turn,
+        order::check_prestart,
+        order::check_dependency,
+        order::check_limit,
+        owned::check,
+    ] {
+        if let Some(violation) = check(world, task) {
+            world.report(violation);
+        }
+    }
+}

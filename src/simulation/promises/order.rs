@@ -1,0 +1,33 @@
+//! A task starts only after those that it needs, and within `max_running`.
+
+use super::{Breach, Violation};
+use crate::scenario::Feature;
+use crate::scenario::job_file::MAX_RUNNING;
+use crate::tasks::{Role, Status, Task};
+use crate::world::World;
+
+pub fn check_prestart(world: &World, task: &Task) -> Option<Violation> {
+    let booted_at = world.machines[task.machine].booted_at;
+    let has_prepared = |other: &Task| {
+        other.role == Role::Prepare && other.allocation == task.allocation && other.has_succeeded() && other.started_at >= booted_at
+    };
+    let is_early = world.app(task.app).has(Feature::Hooks) && !world.tasks.iter().any(has_prepared);
+    is_early.then(|| Violation::of_task(Breach::StartedUnprepared, task, "starts, and its prestart task has not run since the boot"))
+}
+
+pub fn check_dependency(world: &World, task: &Task) -> Option<Violation> {
+    let has_migrated = |other: &Task| other.role == Role::Migrate && other.release == task.release && other.has_succeeded();
+    let is_early = world.app(task.app).has(Feature::DependsOn) && !world.tasks.iter().any(has_migrated);
+    is_early.then(|| Violation::of_task(Breach::StartedBeforeDependency, task, "starts before its migration has succeeded"))
+}
+
+/// An instance on a machine that has had a fault may run beside its replacement.
+pub fn check_limit(world: &World, task: &Task) -> Option<Violation> {
+    let is_certain = |task: &Task| world.episodes.iter().all(|episode| episode.fault_of(task.machine).is_none());
+    let is_same_instance = |other: &Task| other.job == task.job && other.instance == task.instance;
+    let counts =
+        |other: &&Task| other.status == Status::Running && other.release == task.release && is_certain(other) && !is_same_instance(other);
+    let others = world.instances(task.app).filter(counts).count();
+    let is_too_many = world.app(task.app).has(Feature::MaxRunning) && is_certain(task) && others >= MAX_RUNNING;
+    is_too_many.then(|| Violation::of_task(Breach::TooManyRunning, task, format_args!("starts beside {others} others")))
+}

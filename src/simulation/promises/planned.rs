@@ -1,0 +1,61 @@
+//! "planned": no planned act takes more working instances away than the group's budget, and none goes on after a failure.
+
+use std::time::Duration;
+
+use super::{Breach, Violation};
+use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct};
+use crate::tasks::Task;
+use crate::world::World;
+
+/// The `max_parallel` of all jobs.
+const BUDGET: usize = 1;
+
+/// The cluster may not know all effects of a fault for this long.
+const AFTERMATH: Duration = Duration::from_secs(45);
+
+/// Keeps the number of instances up to date that the budget is taken from.
+pub fn observe(world: &mut World) {
+    for app in 0..world.apps.len() {
+        let working = world.working(app).count();
+        let peak = if is_excused(world, app) { working } else { working.max(world.apps[app].peak) };
+        world.apps[app].peak = peak.min(wanted(world, app));
+    }
+}
+
+pub fn check_stop(world: &mut World, task: &Task) {
+    let app = task.app;
+    if !world.app(app).kind.serves() || !world.works(task) || is_excused(world, app) {
+        return;
+    }
+    if let Some(violation) = super::held::check_stop(world, task) {
+        world.report(violation);
+    }
+    let peak = world.apps[app].peak.min(wanted(world, app));
+    let left = world.working(app).count() - 1;
+    if left + BUDGET + world.app(app).tolerated_failures() < peak {
+        world.report(Violation::of_task(Breach::TooManyStopped, task, format_args!("is stopped, which leaves {left} of {peak} working")));
+    }
+}
+
+fn wanted(world: &World, app: usize) -> usize {
+    match world.job(app).filter(|job| !job.stop) {
+        None => 0,
+        Some(_) if world.app(app).kind == Kind::System => world.machines.len(),
+        Some(job) => job.groups[0].count as usize,
+    }
+}
+
+/// Whether a fault or the explicit word of a user may take instances away.
+fn is_excused(world: &World, number: usize) -> bool {
+    let app = world.app(number);
+    let by_episode = world.episodes_within(AFTERMATH).any(|episode| match episode.act {
+        Act::Fault(_) | Act::Node(NodeAct::DrainWithDeadline) => true,
+        Act::Node(NodeAct::Drain | NodeAct::Maintenance) => app.kind == Kind::System,
+        Act::Job(JobAct::Stop | JobAct::Restart | JobAct::Scale | JobAct::MoveVolume | JobAct::Restore) => episode.app == number,
+        _ => false,
+    });
+    let may_be_moving = app.has(Feature::LargeData) && world.has_ordered(number, &[JobAct::MoveVolume]);
+    let has_late_crashes =
+        world.instances(number).any(|task| world.behaviour(task) == Behaviour::CrashesLater && world.now < task.started_at + 2 * AFTERMATH);
+    by_episode || may_be_moving || has_late_crashes
+}

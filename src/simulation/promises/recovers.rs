@@ -1,0 +1,176 @@
+//! "recovers" and "whole": when the faults have ended, everything that can run runs again, in one release, without a person.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Breach, Violation, consensus};
+use crate::machine::Machine;
+use crate::scenario::job_file::{PILOT, release_of};
+use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind};
+use crate::tasks::Task;
+use crate::world::{World, machine_of, node_id};
+use pannier_model::{AllocClientStatus, DeploymentStatus, EvalStatus, Job};
+
+/// The time after which a node that has returned gets work again.
+const RETURN_TIME: Duration = Duration::from_secs(10);
+
+/// Why the cluster is not well yet.
+pub fn problems(world: &World, machines: &[Machine]) -> Vec<Violation> {
+    if let Some(reason) = consensus::unsettled(world, machines).or_else(|| unsettled(world)) {
+        return vec![Violation::new(Breach::Unsettled, reason)];
+    }
+    (0..world.apps.len()).filter_map(|app| problem_of(world, app).or_else(|| untrue_status(world, app))).collect()
+}
+
+fn unsettled(world: &World) -> Option<String> {
+    if world.open_steps > 0 {
+        return Some("a user still waits for a response".to_owned());
+    }
+    if let Some(machine) =
+        world.living_machines().find(|machine| !world.state.node(node_id(*machine)).is_some_and(|node| node.is_placeable()))
+    {
+        return Some(format!("node-{machine} takes no work"));
+    }
+    let is_old = |time| crate::os::START_TIME + world.now > time + Duration::from_secs(300);
+    let open = world.state.open_evaluations().find(|row| row.status != EvalStatus::Blocked && is_old(row.create_time))?;
+    Some(format!("an evaluation is open: {open:?}"))
+}
+
+fn problem_of(world: &World, app: usize) -> Option<Violation> {
+    let job = world.job(app)?;
+    let mut volumes = (0..job.groups[0].count).filter_map(|instance| world.volume(app, instance));
+    if let Some(volume) = volumes.find(|volume| volume.operation.is_some() || volume.is_held) {
+        return Some(Violation::of_app(Breach::Unsettled, app, format_args!("its volume is still busy: {:?}", volume.operation)));
+    }
+    if job.stop {
+        let task = world.instances(app).find(|task| task.is_alive())?;
+        return Some(Violation::of_task(Breach::TooManyInstances, task, "runs although its job is stopped"));
+    }
+    match world.app(app).kind {
+        Kind::Service | Kind::System => problem_of_service(world, app, job),
+        Kind::LowPriority => unused_machine(world, app),
+        _ => missing_run(world, app, job).map(|run| Violation::of_app(Breach::UnfinishedRun, app, format_args!("{run} has not succeeded"))),
+    }
+}
+
+/// A job that was preempted returns to each machine that has become empty.
+fn unused_machine(world: &World, app: usize) -> Option<Violation> {
+    let is_empty = |machine: &usize| !world.tasks.iter().any(|task| task.machine == *machine && task.is_alive());
+    let machine = world.living_machines().find(is_empty)?;
+    Some(Violation::of_app(Breach::TooFewInstances, app, format_args!("it does not use the empty machine {machine}")))
+}
+
+/// Whether the data of an instance has outlived the death of a machine.
+pub fn can_run(world: &World, app: usize, instance: u32) -> bool {
+    let Some(death) = world.death() else { return true };
+    if !world.living_machines().any(|machine| world.can_have_images(machine, app)) {
+        return false;
+    }
+    let has_volume = world.app(app).has(Feature::Volume) || world.app(app).has(Feature::SharedVolume);
+    let Some(volume) = world.volume(app, instance).filter(|volume| has_volume && machine_of(volume.node) == death.machine) else {
+        return true;
+    };
+    let history = world.volumes.get(&*volume.name).filter(|history| history.last_machine(world) == Some(death.machine));
+    history.is_some_and(|history| history.has_usable_copy(world, app, death.from))
+}
+
+fn problem_of_service(world: &World, number: usize, job: &Job) -> Option<Violation> {
+    let app = world.app(number);
+    let working: Vec<&Task> = world.working(number).filter(|task| world.behaviour(task) != Behaviour::CrashesLater).collect();
+    let count = job.groups[0].count;
+    let (least, most) = if app.kind == Kind::System {
+        (world.living_machines().count(), world.living_machines().count())
+    } else {
+        ((0..count).filter(|instance| can_run(world, number, *instance)).count(), count as usize)
+    };
+    let violation = |breach, text: String| Some(Violation::of_app(breach, number, text));
+    if working.len() < least {
+        return violation(Breach::TooFewInstances, format!("{} of {least} instances work", working.len()));
+    }
+    // A release rightly waits for a person if its pilot or a volume is gone.
+    if least < most || (app.has(Feature::Stages) && world.has_fault(PILOT, Fault::Death)) {
+        return None;
+    }
+    let status = world.deployment(number).map(|row| row.status);
+    if status.is_some_and(DeploymentStatus::is_active) {
+        return violation(Breach::Unsettled, "its deployment does not end".to_owned());
+    }
+    // Without `auto_revert`, a failed deployment leaves the job between two versions, and with its canaries.
+    if status == Some(DeploymentStatus::Failed) && !app.has(Feature::AutoRevert) {
+        return None;
+    }
+    let places: BTreeSet<usize> =
+        working.iter().map(|task| if app.kind == Kind::System { task.machine } else { task.instance as usize }).collect();
+    if working.len() > most || places.len() < working.len() {
+        return violation(Breach::TooManyInstances, format!("{} tasks work as {} of {most} instances", working.len(), places.len()));
+    }
+    // A release names the nodes that it has left out within `max_failures`.
+    let spared = world.deployment(number).and_then(|row| row.progress).map_or(0, |progress| progress.failures as usize);
+    if let Some(task) = working.iter().filter(|task| task.release != release_of(job)).nth(spared.min(app.tolerated_failures())) {
+        return Some(Violation::of_task(Breach::MixedReleases, task, format_args!("is not replaced by release {}", release_of(job))));
+    }
+    let outdated = working.iter().find(|task| task.secret != world.apps[number].requests.secret)?;
+    Some(Violation::of_task(Breach::OldSecret, outdated, "does not get the new secret"))
+}
+
+fn missing_run(world: &World, app: usize, job: &Job) -> Option<String> {
+    let has_succeeded = |is_it: &dyn Fn(&Task) -> bool| world.instances(app).any(|task| task.has_succeeded() && is_it(task));
+    let release = release_of(job);
+    match world.app(app).kind {
+        Kind::Batch if (0..job.groups[0].count).any(|instance| !can_run(world, app, instance)) => None,
+        Kind::Batch => {
+            let is_done = |instance| has_succeeded(&|task| task.release == release && task.instance == instance);
+            (0..job.groups[0].count).find(|instance| !is_done(*instance)).map(|instance| format!("instance {instance}"))
+        }
+        Kind::SysBatch => {
+            // It gives up where its attempts have failed, or where it was interrupted.
+            let is_undisturbed =
+                |machine: &usize| world.episodes.iter().all(|episode| episode.fault_of(*machine).is_none() && !episode.act.is_drain());
+            let is_done = |machine| has_succeeded(&|task| task.release == release && task.machine == machine);
+            world
+                .living_machines()
+                .filter(is_undisturbed)
+                .find(|machine| !is_done(*machine))
+                .map(|machine| format!("the run on machine {machine}"))
+        }
+        Kind::Periodic => {
+            let last_step = world.episodes.last()?.from;
+            (!has_succeeded(&|task| task.started_at > last_step)).then(|| "the next scheduled run".to_owned())
+        }
+        _ => world.apps[app].requests.orders.iter().find(|order| !has_succeeded(&|task| task.order.as_ref() == Some(order))).cloned(),
+    }
+}
+
+/// Compares the allocations with the tasks that exist.
+fn untrue_status(world: &World, app: usize) -> Option<Violation> {
+    let job = world.job(app).filter(|job| !job.is_template())?;
+    let alive: BTreeSet<_> = world.tasks.iter().filter(|task| task.is_alive()).map(|task| task.allocation).collect();
+    let wrong = world.state.allocations_of_job(&job.key).find(|row| match row.client_status {
+        AllocClientStatus::Running => !alive.contains(&row.id) || row.is_server_terminal(),
+        AllocClientStatus::Pending => alive.contains(&row.id) || row.is_server_terminal(),
+        _ => alive.contains(&row.id),
+    })?;
+    let text = format!("{} is {:?}, which its tasks contradict", wrong.id.short(), wrong.client_status);
+    Some(Violation::of_app(Breach::UntrueStatus, app, text))
+}
+
+/// A running instance is never moved for `spread`. But a release that had all machines to choose from must use both datacenters.
+pub fn check_spread(world: &mut World) {
+    let disturbances = world.episodes.iter().filter(|episode| !matches!(episode.act, Act::Job(act) if act != JobAct::Scale));
+    let calm_from = disturbances.map(|episode| episode.until.saturating_add(RETURN_TIME)).max().unwrap_or_default();
+    let has_room = world.apps.iter().all(|record| record.app.kind != Kind::LowPriority);
+    for number in 0..world.apps.len() {
+        let app = world.app(number);
+        let is_free =
+            has_room && app.has(Feature::Spread) && !app.is_staged() && !app.has(Feature::Volume) && !app.has(Feature::SharedVolume);
+        let is_new = |task: &Task| world.releases[task.release].requested_at > calm_from && world.behaviour(task) == Behaviour::Good;
+        let datacenters: BTreeSet<bool> = world.working(number).map(|task| task.machine == world.last_machine()).collect();
+        let is_deployed = || {
+            world.deployment(number).is_some_and(|row| row.status == DeploymentStatus::Successful)
+                && world.job(number).is_some_and(|job| job.groups[0].count as usize == world.working(number).count())
+        };
+        if is_free && is_deployed() && world.working(number).count() > 1 && world.working(number).all(is_new) && datacenters.len() == 1 {
+            world.report(Violation::of_app(Breach::NotSpread, number, "all instances of the last release are in one datacenter"));
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! "told": an outage of a minute has a condition, and no status reports success for what has failed.
+
+use std::time::Duration;
+
+use super::{Breach, Violation};
+use crate::os::START_TIME;
+use crate::scenario::job_file::release_of;
+use crate::scenario::{Behaviour, job_key};
+use crate::world::World;
+use pannier_alerts::conditions::{Conditions, Observations};
+use pannier_model::condition::{Condition, Importance, Subject};
+
+const OUTAGE: Duration = Duration::from_secs(60);
+
+/// Listing the conditions takes long.
+const INTERVAL: u64 = 5;
+
+/// A cluster without a quorum can report nothing.
+pub fn check(world: &mut World, has_quorum: bool) {
+    for app in 0..world.apps.len() {
+        let job = world.job(app).filter(|job| !job.stop && world.app(app).kind.serves()).cloned();
+        let is_down = job.is_some() && has_quorum && world.working(app).next().is_none();
+        if !is_down || (world.now.as_secs().is_multiple_of(INTERVAL) && !conditions(world, app).is_empty()) {
+            world.apps[app].accounted_at = world.now;
+        } else if world.now > world.apps[app].accounted_at + OUTAGE {
+            world.report(Violation::of_app(Breach::SilentOutage, app, "no instance has worked for a minute, and no condition says so"));
+            world.apps[app].accounted_at = world.now;
+        }
+        let Some(release) = job.filter(|job| job.stable).map(|job| release_of(&job)) else { continue };
+        if matches!(world.releases[release].behaviour, Behaviour::CrashesAtOnce | Behaviour::FailsCheck | Behaviour::HasNoImage)
+            && world.apps[app].stable_release.replace(release) != Some(release)
+        {
+            world.report(Violation::of_app(
+                Breach::BadReleaseIsStable,
+                app,
+                format_args!("release {release} never worked, and counts as stable"),
+            ));
+        }
+    }
+}
+
+fn conditions(world: &World, app: usize) -> Vec<Condition> {
+    let key = job_key(app);
+    let all = Conditions::list(&world.state, &Observations::default(), START_TIME + world.now);
+    let names_job = |condition: &&Condition| condition.subject == Subject::Job(key.clone()) || condition.jobs.contains(&key);
+    all.iter().filter(names_job).filter(|condition| condition.importance != Importance::Harmless).cloned().collect()
+}
+
+/// What the cluster says about an application, for the story.
+pub fn status(world: &World, app: usize) -> Vec<String> {
+    let Some(job) = world.job(app) else { return Vec::new() };
+    let mut lines = vec![format!("version {} is release {}", job.version, release_of(job))];
+    lines.extend(world.deployment(app).map(|row| format!("deployment: {:?}, {}", row.status, row.status_description)));
+    lines.extend(conditions(world, app).iter().map(|condition| format!("{}: {}", condition.title, condition.cause)));
+    for row in world
+        .state
+        .allocations_of_job(&job.key)
+        .filter(|row| !row.is_client_terminal() || (!row.is_server_terminal() && row.job.version == job.version))
+    {
+        let event =
+            row.task_states.values().flat_map(|task| &task.events).max_by_key(|event| event.time).map_or("", |event| &event.message);
+        let place = format!("{} of version {} on {}", row.id.short(), row.job.version, row.node_name);
+        lines.push(format!("{place}: {:?}, {:?}, {event}", row.desired_status, row.client_status));
+    }
+    lines
+}

@@ -1,0 +1,205 @@
+//! What users and faults can do.
+
+use serde::{Deserialize, Serialize};
+
+use super::{App, Feature, Kind};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Act {
+    Job(JobAct),
+    Node(NodeAct),
+    Fault(Fault),
+}
+
+/// What the owner of an application does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum JobAct {
+    Deploy(Behaviour),
+    /// Deploys a good release whose group has another name.
+    Rename,
+    Revert,
+    Scale,
+    Stop,
+    /// Restarts one instance.
+    Restart,
+    ChangeSecret,
+    /// The owner corrects it at the end of the step.
+    MistypeSecret,
+    Dispatch,
+    /// Sends an earlier request again, with its id.
+    Repeat,
+    Read,
+    /// Starts a move, or cancels the one in progress.
+    MoveVolume,
+    SwitchToStandby,
+    Restore,
+}
+
+/// What an operator does with a node. It is undone at the end of the step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum NodeAct {
+    Hold,
+    Drain,
+    DrainWithDeadline,
+    Maintenance,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Fault {
+    PowerCut,
+    /// The machine never returns.
+    Death,
+    /// All machines lose power, and every write that was not synced.
+    Blackout,
+    Reboot,
+    KilledAgent,
+    StoppedAgent,
+    /// The agent gets no CPU time. Its tasks do.
+    Stall,
+    Offline,
+    LongOffline,
+    FullDisk,
+    HungDisk,
+    /// The machine does not reach the registry.
+    MissingImage,
+    MissingDevice,
+    /// The tasks of the application crash on this machine.
+    Crashes,
+    /// A server is cut off from the other servers, in one direction or both.
+    IsolatedServer,
+    /// A server does not reach one other server.
+    CutLink,
+    /// A server loses the connection to a second one, and soon after that to a third, which restarts at that moment. No candidate must win
+    /// an election then before the leader's lease has expired.
+    LostFollowers,
+    WrongClock,
+    LossyNetwork,
+    SlowLog,
+}
+
+/// What the tasks of a release do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Behaviour {
+    Good,
+    CrashesAtOnce,
+    /// It has been healthy for long enough by then.
+    CrashesLater,
+    FailsCheck,
+    HasNoImage,
+    CrashesOnLastMachine,
+    /// Only its first allocation works.
+    WorksOnce,
+}
+
+impl JobAct {
+    pub const ALL: &[Self] = {
+        use {Behaviour::*, JobAct::*};
+        &[
+            Deploy(Good),
+            Deploy(CrashesAtOnce),
+            Deploy(CrashesLater),
+            Deploy(FailsCheck),
+            Deploy(HasNoImage),
+            Deploy(CrashesOnLastMachine),
+            Deploy(WorksOnce),
+            Rename,
+            Revert,
+            Scale,
+            Stop,
+            Restart,
+            ChangeSecret,
+            MistypeSecret,
+            Dispatch,
+            Repeat,
+            Read,
+            MoveVolume,
+            SwitchToStandby,
+            Restore,
+        ]
+    };
+
+    /// The feature that this act exists for.
+    pub fn feature(self) -> Option<Feature> {
+        match self {
+            Self::Deploy(Behaviour::FailsCheck) => Some(Feature::Check),
+            Self::ChangeSecret | Self::MistypeSecret => Some(Feature::Template),
+            Self::MoveVolume => Some(Feature::Volume),
+            Self::SwitchToStandby => Some(Feature::Standby),
+            Self::Restore => Some(Feature::Backup),
+            _ => None,
+        }
+    }
+
+    fn fits(self, app: &App) -> bool {
+        match self {
+            _ if self.feature().is_some_and(|feature| !app.has(feature)) => false,
+            Self::Deploy(Behaviour::Good) | Self::Stop => app.kind != Kind::LowPriority,
+            Self::Deploy(_) | Self::Rename | Self::Revert | Self::Restart => app.kind.serves(),
+            Self::Scale => matches!(app.kind, Kind::Service | Kind::Batch) && !app.has(Feature::Standby),
+            Self::Dispatch => app.kind == Kind::Parameterized,
+            _ => true,
+        }
+    }
+}
+
+impl NodeAct {
+    pub const ALL: &[Self] = &[Self::Hold, Self::Drain, Self::DrainWithDeadline, Self::Maintenance];
+}
+
+impl Fault {
+    pub const OF_NODES: &[Self] = {
+        use Fault::*;
+        &[
+            PowerCut,
+            Death,
+            Reboot,
+            KilledAgent,
+            StoppedAgent,
+            Stall,
+            Offline,
+            LongOffline,
+            FullDisk,
+            HungDisk,
+            MissingImage,
+            MissingDevice,
+            Crashes,
+        ]
+    };
+
+    pub const OF_SERVERS: &[Self] = {
+        use Fault::*;
+        &[Blackout, IsolatedServer, CutLink, LostFollowers, WrongClock, LossyNetwork, SlowLog]
+    };
+
+    pub fn cuts_power(self) -> bool {
+        matches!(self, Self::PowerCut | Self::Death | Self::Blackout)
+    }
+
+    pub fn ends_agent(self) -> bool {
+        self.cuts_power() || matches!(self, Self::Reboot | Self::KilledAgent | Self::StoppedAgent)
+    }
+}
+
+impl Act {
+    pub fn all() -> impl Iterator<Item = Self> {
+        let faults = Fault::OF_NODES.iter().chain(Fault::OF_SERVERS).copied().map(Self::Fault);
+        JobAct::ALL.iter().copied().map(Self::Job).chain(NodeAct::ALL.iter().copied().map(Self::Node)).chain(faults)
+    }
+
+    pub fn fits(self, app: &App) -> bool {
+        match self {
+            Self::Job(act) => act.fits(app),
+            Self::Fault(Fault::MissingDevice) => app.has(Feature::Device),
+            Self::Node(_) | Self::Fault(_) => true,
+        }
+    }
+
+    pub fn is_fault(self) -> bool {
+        matches!(self, Self::Fault(_))
+    }
+
+    pub fn is_drain(self) -> bool {
+        matches!(self, Self::Node(act) if act != NodeAct::Hold)
+    }
+}

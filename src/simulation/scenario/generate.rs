@@ -1,0 +1,163 @@
+//! Draws a scenario from a seed.
+//!
+//! Each seed has only a few kinds of steps. They then repeat and overlap, which they rarely would among all kinds (swarm testing).
+
+use std::collections::BTreeSet;
+
+use super::{Act, App, Behaviour, Fault, Feature, JobAct, Kind, NodeAct, Scenario, Step, Target};
+use crate::rng::Rng;
+
+/// Every so many seeds, requests and short faults of the servers follow each other quickly.
+const RAPID_PERIOD: u64 = 5;
+
+/// Every so many seeds, the cluster has many machines.
+const LARGE_PERIOD: u64 = 200;
+
+/// Each feature, with its chance in a thousand where it is valid.
+const FEATURES: &[(Feature, u64)] = {
+    use Feature::*;
+    &[
+        (Volume, 400),
+        (Standby, 650),
+        (Backup, 300),
+        (LargeData, 400),
+        (ImportedImage, 250),
+        (SharedVolume, 80),
+        (Stages, 300),
+        (Windows, 100),
+        (Canary, 400),
+        (BlueGreen, 500),
+        (AutoRevert, 600),
+        (Spread, 500),
+        (DependsOn, 200),
+        (Hooks, 200),
+        (Template, 300),
+        (Check, 500),
+        (Device, 150),
+        (LostAfter, 200),
+        (MaxRunning, 500),
+    ]
+};
+
+impl Scenario {
+    pub fn of_seed(seed: u64) -> Self {
+        let rng = &mut Rng::new(seed);
+        let is_rapid = seed.is_multiple_of(RAPID_PERIOD);
+        let is_large = seed % LARGE_PERIOD == RAPID_PERIOD;
+        let servers = rng.pick(if is_rapid { &[3, 3, 3, 5] } else { &[1, 1, 1, 3] });
+        let machines = servers.max(rng.of(if is_large { 100..120 } else { 3..6 }) as usize);
+        let mut apps: Vec<App> = (0..rng.of(1..4)).map(|_| app(rng)).collect();
+        if is_large {
+            // A system job would be updated on one machine after the other.
+            apps.retain(|app| app.kind != Kind::System);
+            apps.push(App { kind: Kind::Batch, count: 60, features: BTreeSet::new() });
+        }
+        let steps = if is_rapid { rapid_steps(rng, &apps) } else { slow_steps(rng, &apps) };
+        if rng.per_mille(150) && !is_large {
+            apps.push(App { kind: Kind::LowPriority, count: machines as u32, features: BTreeSet::new() });
+        }
+        Self { seed, machines, servers, apps, steps }
+    }
+}
+
+fn app(rng: &mut Rng) -> App {
+    let kind = match rng.of(0..100) {
+        0..55 => Kind::Service,
+        55..78 => Kind::System,
+        _ => rng.pick(&[Kind::Batch, Kind::Batch, Kind::SysBatch, Kind::Periodic, Kind::Parameterized, Kind::Parameterized]),
+    };
+    let mut app = App { kind, count: rng.of(2..5) as u32, features: BTreeSet::new() };
+    for (feature, chance) in FEATURES {
+        app.features.insert(*feature);
+        if !rng.per_mille(*chance) || !app.is_valid() {
+            app.features.remove(feature);
+        }
+    }
+    if app.has(Feature::Standby) || !matches!(kind, Kind::Service | Kind::Batch) {
+        app.count = 1;
+    }
+    app
+}
+
+fn slow_steps(rng: &mut Rng, apps: &[App]) -> Vec<Step> {
+    let mut acts: Vec<Act> = Act::all().filter(|act| rng.per_mille(chance(*act))).collect();
+    acts.push(Act::Job(JobAct::Deploy(Behaviour::Good)));
+    let related = apps[0].features.iter().flat_map(|feature| related_acts(*feature));
+    acts.extend(related.filter(|_| rng.per_mille(600)));
+    let mut at = 0;
+    let mut steps = Vec::new();
+    for _ in 0..rng.of(4..14) {
+        let step = step(rng, apps, &acts, at);
+        let lasts = match step.act {
+            Act::Fault(Fault::LongOffline) => rng.of(600_000..4_000_000),
+            Act::Node(NodeAct::Hold) | Act::Job(JobAct::MistypeSecret) => rng.of(60_000..240_000),
+            _ if rng.per_mille(400) => rng.of(500..20_000),
+            _ => rng.of(20_000..120_000),
+        };
+        steps.push(Step { lasts, ..step });
+        let longest_pause = rng.pick(&[2_000, 20_000, 50_000, 90_000]);
+        at += rng.of(0..longest_pause);
+    }
+    // What the steps have left behind must not harm the next release.
+    if rng.per_mille(400) {
+        let end = steps.iter().map(|step| step.at + step.lasts).max().unwrap_or(at);
+        steps.push(step(rng, apps, &[Act::Job(JobAct::Deploy(Behaviour::Good))], end + 15_000));
+    }
+    steps
+}
+
+/// The chance in a thousand that a seed has this kind of step.
+fn chance(act: Act) -> u64 {
+    match act {
+        Act::Job(JobAct::Dispatch) => 900,
+        Act::Node(NodeAct::Hold) | Act::Job(JobAct::Rename) => 250,
+        Act::Job(_) | Act::Node(_) => 120,
+        Act::Fault(Fault::LongOffline) => 15,
+        Act::Fault(fault) if Fault::OF_SERVERS.contains(&fault) => 30,
+        Act::Fault(_) => 100,
+    }
+}
+
+/// The acts that a feature exists for. They are likely if the first application has it.
+fn related_acts(feature: Feature) -> Vec<Act> {
+    let others: &[Act] = match feature {
+        Feature::AutoRevert => &[Act::Job(JobAct::Deploy(Behaviour::WorksOnce))],
+        Feature::Stages => &[Act::Job(JobAct::Deploy(Behaviour::CrashesOnLastMachine))],
+        Feature::Spread => &[Act::Node(NodeAct::Drain), Act::Job(JobAct::Deploy(Behaviour::Good))],
+        Feature::Standby => &[Act::Node(NodeAct::Maintenance), Act::Fault(Fault::Death), Act::Fault(Fault::Reboot)],
+        Feature::Device => &[Act::Fault(Fault::MissingDevice)],
+        Feature::LostAfter => &[Act::Fault(Fault::Offline)],
+        _ => &[],
+    };
+    let own = JobAct::ALL.iter().filter(|act| act.feature() == Some(feature));
+    own.copied().map(Act::Job).chain(others.iter().copied()).collect()
+}
+
+fn rapid_steps(rng: &mut Rng, apps: &[App]) -> Vec<Step> {
+    use JobAct::*;
+    let of_owners = [Deploy(Behaviour::Good), Scale, Stop, Read, Read, Repeat, Dispatch, MoveVolume].map(Act::Job);
+    let requests = [&of_owners[..], &[Act::Node(NodeAct::DrainWithDeadline)]].concat();
+    let of_machines = [Fault::PowerCut, Fault::KilledAgent, Fault::Stall, Fault::Offline, Fault::Crashes];
+    let faults: Vec<Act> = Fault::OF_SERVERS.iter().copied().chain(of_machines).map(Act::Fault).collect();
+    let mut at = 0;
+    let mut steps = Vec::new();
+    for _ in 0..rng.of(20..100) {
+        let acts = if rng.per_mille(150) { &faults } else { &requests };
+        steps.push(step(rng, apps, acts, at));
+        at += rng.of(10..800);
+    }
+    steps
+}
+
+fn step(rng: &mut Rng, apps: &[App], acts: &[Act], at: u64) -> Step {
+    let app = if rng.per_mille(400) { 0 } else { rng.index(apps.len()) };
+    let fitting: Vec<Act> = acts.iter().copied().filter(|act| act.fits(&apps[app])).collect();
+    let act = rng.pick(&fitting);
+    let targets: &[Target] = match act {
+        Act::Fault(fault) if Fault::OF_SERVERS.contains(&fault) => &[Target::Leader, Target::Any],
+        _ if apps[app].has(Feature::Standby) => &[Target::Host, Target::Host, Target::Standby, Target::Standby, Target::Leader],
+        _ if apps[app].has(Feature::Spread) => &[Target::Host, Target::Last, Target::Last, Target::Leader],
+        _ => &[Target::Host, Target::Host, Target::Last, Target::Leader, Target::Any],
+    };
+    Step { at, act, app, target: rng.pick(targets), lasts: rng.of(50..20_000), choice: rng.index(120) }
+}

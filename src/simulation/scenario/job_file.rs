@@ -1,0 +1,176 @@
+//! Writes the job file of a release, and reads it with the real parser.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::Feature::*;
+use super::{App, Feature, Kind};
+use pannier_jobspec::{Severity, parse_hcl, validate};
+use pannier_model::Job;
+
+pub const MAX_RUNNING: usize = 2;
+pub const MACHINE_MEMORY: u64 = 16_384;
+
+/// The machine of the first stage, and how long it is observed.
+pub const PILOT: usize = 1;
+pub const OBSERVATION: Duration = Duration::from_secs(20);
+
+/// The window is closed for this long after the start of the simulation.
+pub const WINDOW_OPENS: Duration = Duration::from_secs(240);
+
+pub struct JobFile<'a> {
+    pub number: usize,
+    pub app: &'a App,
+    pub release: usize,
+    pub count: u32,
+    /// How often the group was renamed.
+    pub renames: u32,
+    pub backups: &'a Path,
+}
+
+pub fn release_of(job: &Job) -> usize {
+    job.meta["release"].parse().expect("a number")
+}
+
+pub fn secret_path(app: usize) -> String {
+    format!("nomad/jobs/app-{app}")
+}
+
+/// All batch jobs compete for the same volumes.
+fn volume_source(number: usize, app: &App) -> String {
+    if app.kind == Kind::Batch { "work".to_owned() } else { format!("data-{number}") }
+}
+
+pub fn volume_name(number: usize, app: &App, instance: u32) -> String {
+    let source = volume_source(number, app);
+    if app.has(Standby) || app.has(SharedVolume) { source } else { format!("{source}[{instance}]") }
+}
+
+fn block(head: &str, lines: &[&str]) -> String {
+    format!("{head} {{\n{}\n}}\n", lines.join("\n"))
+}
+
+impl JobFile<'_> {
+    pub fn parse(&self) -> Job {
+        let text = self.job();
+        let job = parse_hcl(&text, "job.hcl", &Default::default()).unwrap_or_else(|problems| panic!("{problems:?}")).job;
+        let errors: Vec<_> = validate(&job).into_iter().filter(|problem| problem.severity == Severity::Error).collect();
+        assert!(errors.is_empty(), "{errors:?}");
+        job
+    }
+
+    fn with<'t>(&self, feature: Feature, text: &'t str) -> &'t str {
+        if self.app.has(feature) { text } else { "" }
+    }
+
+    fn job(&self) -> String {
+        let job_type = match self.app.kind {
+            Kind::Service | Kind::LowPriority => "service",
+            Kind::System => "system",
+            Kind::SysBatch => "sysbatch",
+            Kind::Batch | Kind::Periodic | Kind::Parameterized => "batch",
+        };
+        let settings = match self.app.kind {
+            Kind::Service | Kind::System => self.update(),
+            Kind::Periodic => block("periodic", &[r#"crons = ["* * * * *"]"#, &self.limit()]),
+            Kind::Parameterized => block("parameterized", &[r#"meta_required = ["order"]"#, &self.limit()]),
+            Kind::LowPriority => "priority = 20".to_owned(),
+            Kind::Batch | Kind::SysBatch => String::new(),
+        };
+        let run_once = if self.app.kind == Kind::Service { "run_once = true" } else { self.reschedule() };
+        let migration = block(r#"group "migrate""#, &[run_once, &self.task("migrate", &[])]);
+        let meta = format!("meta {{ release = {} }}", self.release);
+        block(
+            &format!(r#"job "app-{}""#, self.number),
+            &[&format!("type = {job_type:?}"), &meta, &settings, &self.group(), self.with(DependsOn, &migration)],
+        )
+    }
+
+    fn limit(&self) -> String {
+        self.with(MaxRunning, &format!("max_running = {MAX_RUNNING}")).to_owned()
+    }
+
+    /// The deadlines are shorter than the defaults, which would only add idle time.
+    fn update(&self) -> String {
+        let pilot = block(r#"stage "pilot""#, &[&format!(r#"sites = ["site-{PILOT}"]"#), &format!(r#"observe = "{OBSERVATION:?}""#)]);
+        block(
+            "update",
+            &[
+                "max_parallel = 1",
+                r#"stagger = "5s""#,
+                r#"healthy_deadline = "40s""#,
+                r#"progress_deadline = "90s""#,
+                self.with(Canary, "canary = 1"),
+                self.with(BlueGreen, &format!("canary = {}\nauto_promote = true", self.count)),
+                self.with(AutoRevert, "auto_revert = true"),
+                self.with(Windows, &format!(r#"windows = ["08:{:02}-07:00"]"#, WINDOW_OPENS.as_secs() / 60)),
+                self.with(Stages, &pilot),
+                self.with(Stages, &format!(r#"stage "others" {{ max_failures = {} }}"#, self.app.tolerated_failures())),
+            ],
+        )
+    }
+
+    fn reschedule(&self) -> &'static str {
+        match self.app.kind {
+            Kind::System | Kind::SysBatch => "",
+            _ => "reschedule {\nunlimited = true\nattempts = 0\ndelay = \"20s\"\ndelay_function = \"constant\"\n}",
+        }
+    }
+
+    fn group(&self) -> String {
+        let limit = if self.app.kind == Kind::Batch { self.limit() } else { String::new() };
+        block(
+            &format!(r#"group "main-{}""#, self.renames),
+            &[
+                &format!("count = {}", self.count),
+                &limit,
+                self.reschedule(),
+                self.with(Spread, &block("spread", &[r#"attribute = "${node.datacenter}""#, "weight = 100"])),
+                self.with(DependsOn, r#"depends_on "migrate" {}"#),
+                self.with(LostAfter, r#"disconnect { lost_after = "2m" }"#),
+                self.with(Volume, &self.volume()),
+                self.with(SharedVolume, &self.volume()),
+                &self.main_task(),
+                self.with(Hooks, &self.task("prepare", &[r#"lifecycle { hook = "prestart" }"#])),
+                self.with(Hooks, &self.task("clean-up", &[r#"lifecycle { hook = "poststop" }"#, &self.mount()])),
+            ],
+        )
+    }
+
+    fn volume(&self) -> String {
+        let usage = if self.app.has(Standby) {
+            "standby {}"
+        } else if self.app.has(SharedVolume) {
+            "sticky = true\naccess_mode = \"single-node-multi-writer\""
+        } else {
+            "per_alloc = true"
+        };
+        let source = format!("source = {:?}", volume_source(self.number, self.app));
+        let backup = block("backup", &[&format!("target = {:?}", self.backups), r#"consistency = "live""#]);
+        block(r#"volume "data""#, &[r#"type = "host""#, "create = true", &source, usage, self.with(Backup, &backup)])
+    }
+
+    fn main_task(&self) -> String {
+        let data = r#"{{ with nomadVar "PATH" }}SECRET={{ .secret }}{{ end }}"#.replace("PATH", &secret_path(self.number));
+        let check = block("check", &[r#"type = "script""#, r#"command = "/check""#, r#"interval = "5s""#, r#"timeout = "2s""#]);
+        let memory = if self.app.kind == Kind::LowPriority { MACHINE_MEMORY - 700 } else { 300 };
+        self.task(
+            "main",
+            &[
+                &block("resources", &[&format!("memory = {memory}"), self.with(Device, r#"device "acme/scanner" {}"#)]),
+                self.with(Template, &block("template", &[r#"destination = "secrets/env""#, "env = true", &format!("data = {data:?}")])),
+                self.with(Check, &block("service", &[&format!(r#"name = "app-{}""#, self.number), &check])),
+                &self.mount(),
+            ],
+        )
+    }
+
+    fn mount(&self) -> String {
+        self.with(Volume, &block("volume_mount", &[r#"volume = "data""#, r#"destination = "/data""#])).to_owned()
+    }
+
+    fn task(&self, name: &str, lines: &[&str]) -> String {
+        let config = format!(r#"config {{ image = "registry.test/app:{}" }}"#, self.release);
+        block(&format!("task {name:?}"), &[r#"driver = "docker""#, &config, &lines.join("\n")])
+    }
+}

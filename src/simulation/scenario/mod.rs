@@ -1,0 +1,180 @@
+//! What happens in one simulation: its machines, its applications, and the steps of users and faults.
+
+mod acts;
+mod generate;
+pub mod job_file;
+pub mod reduce;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub use acts::{Act, Behaviour, Fault, JobAct, NodeAct};
+use pannier_model::JobKey;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Scenario {
+    /// It also determines latencies, and the random numbers of the agents.
+    pub seed: u64,
+    /// Each has a node.
+    pub machines: usize,
+    /// So many of the first machines also have a server.
+    pub servers: usize,
+    pub apps: Vec<App>,
+    pub steps: Vec<Step>,
+}
+
+/// A job through all its versions.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct App {
+    pub kind: Kind,
+    pub count: u32,
+    pub features: BTreeSet<Feature>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    Service,
+    System,
+    Batch,
+    SysBatch,
+    Periodic,
+    Parameterized,
+    /// A service with a low priority that takes nearly all memory. The other jobs have to preempt it.
+    LowPriority,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Feature {
+    /// One canary, which the owner promotes.
+    Canary,
+    BlueGreen,
+    AutoRevert,
+    Stages,
+    Windows,
+    Spread,
+    DependsOn,
+    Hooks,
+    /// A template gives the task a secret, without which it crashes.
+    Template,
+    Check,
+    Device,
+    LostAfter,
+    MaxRunning,
+    /// All instances share one sticky volume, and write no records.
+    SharedVolume,
+    Volume,
+    Standby,
+    Backup,
+    /// A complete copy of the volume takes minutes.
+    LargeData,
+    /// Only the machine that ran the job first has its images.
+    ImportedImage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Step {
+    /// In milliseconds since all applications were running.
+    pub at: u64,
+    pub act: Act,
+    pub app: usize,
+    pub target: Target,
+    /// How long a fault, a hold or a drain lasts, in milliseconds.
+    pub lasts: u64,
+    /// Decides the details, such as a new count or the direction of a cut.
+    pub choice: usize,
+}
+
+/// The machine of a step. If none fits, [`Step::choice`] selects one.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Target {
+    Any,
+    Last,
+    Leader,
+    /// One that runs the step's application.
+    Host,
+    Standby,
+}
+
+pub fn job_key(app: usize) -> JobKey {
+    JobKey::new("default", format!("app-{app}"))
+}
+
+impl Scenario {
+    pub fn load(file: &Path) -> Self {
+        let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {}: {error}", file.display()));
+        let scenario: Self = serde_json::from_str(&text).unwrap_or_else(|error| panic!("{} is no scenario: {error}", file.display()));
+        assert!(scenario.is_valid(), "the machines, features and steps of {} do not fit together", file.display());
+        scenario
+    }
+
+    /// JSON, with a line for each application and each step.
+    pub fn to_text(&self) -> String {
+        serde_json::to_string(self).unwrap().replace(r#"{"kind""#, "\n  {\"kind\"").replace(r#"{"at""#, "\n  {\"at\"") + "\n"
+    }
+
+    fn is_valid(&self) -> bool {
+        (1..=self.machines).contains(&self.servers)
+            && self.apps.iter().all(App::is_valid)
+            && self.steps.iter().all(|step| self.apps.get(step.app).is_some_and(|app| step.act.fits(app)))
+    }
+}
+
+impl Step {
+    pub fn duration(&self) -> Duration {
+        Duration::from_millis(self.lasts)
+    }
+}
+
+impl Kind {
+    /// Whether users rely on its instances at all times.
+    pub fn serves(self) -> bool {
+        matches!(self, Self::Service | Self::System)
+    }
+
+    pub fn is_batch(self) -> bool {
+        !self.serves() && self != Self::LowPriority
+    }
+}
+
+impl App {
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub fn is_staged(&self) -> bool {
+        self.has(Feature::Stages) || self.has(Feature::Windows)
+    }
+
+    /// The `max_failures` of its last stage.
+    pub fn tolerated_failures(&self) -> usize {
+        usize::from(self.kind == Kind::System && self.has(Feature::Stages))
+    }
+
+    /// Whether a job can have these features together.
+    pub fn is_valid(&self) -> bool {
+        self.features.iter().all(|feature| self.allows(*feature))
+    }
+
+    fn allows(&self, feature: Feature) -> bool {
+        use Feature::*;
+        let is_service = self.kind == Kind::Service;
+        let has_count = matches!(self.kind, Kind::Service | Kind::Batch);
+        let can_have_canaries = !self.is_staged() && !self.has(Volume) && !self.has(SharedVolume);
+        match feature {
+            Canary => self.kind.serves() && can_have_canaries,
+            BlueGreen => is_service && can_have_canaries && !self.has(Canary),
+            AutoRevert | Stages | Windows | Check | Template => self.kind.serves(),
+            Spread => is_service,
+            DependsOn => has_count && !self.is_staged(),
+            Hooks | Device | LostAfter => self.kind != Kind::LowPriority,
+            MaxRunning => matches!(self.kind, Kind::Batch | Kind::Periodic | Kind::Parameterized),
+            SharedVolume => is_service && !self.has(Volume),
+            Volume => has_count,
+            Standby | Backup | LargeData => is_service && self.has(Volume),
+            ImportedImage => self.has(Standby),
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! The simulated people. Each application has an owner, who sends one request after the other. So it is known at any time what its job
+//! must look like. Operators work on nodes, all at once.
+
+pub mod client;
+mod operator;
+mod owner;
+mod volumes;
+
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use self::client::Client;
+use self::owner::Owner;
+use crate::machine::Executor;
+use crate::rng::Rng;
+use crate::scenario::job_file::release_of;
+use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct};
+use crate::world::{Context, Episode, World};
+
+/// The owners give up after this many corrections, so that a simulation ends.
+const MAX_CORRECTIONS: usize = 4;
+
+pub struct Users {
+    corrections: usize,
+    pub executor: Executor,
+    client: Arc<Client>,
+    owners: Vec<Arc<Mutex<Owner>>>,
+}
+
+impl Users {
+    pub fn new(context: Arc<Context>, executor: Executor, rng: Rng) -> Self {
+        let apps = context.scenario.apps.len();
+        let client = Arc::new(Client { context, rng: rng.into() });
+        let owners = (0..apps).map(|app| Arc::new(Mutex::new(Owner::new(app, Arc::clone(&client))))).collect();
+        Self { corrections: 0, executor, client, owners }
+    }
+
+    pub fn deploy_all(&self) {
+        for (app, owner) in self.owners.iter().cloned().enumerate() {
+            self.spawn(async move { owner.lock().await.set_up().await });
+            self.executor.runtime.spawn(owner::promote(app, Arc::clone(&self.client)));
+        }
+    }
+
+    pub fn tell_owner(&self, act: JobAct, episode: Episode) {
+        let owner = Arc::clone(&self.owners[episode.app]);
+        self.spawn(async move {
+            owner.lock().await.act(act, episode).await;
+            if act == JobAct::MistypeSecret {
+                tokio::time::sleep(episode.until - episode.from).await;
+                owner.lock().await.act(JobAct::ChangeSecret, episode).await;
+            }
+        });
+    }
+
+    pub fn tell_operator(&self, act: NodeAct, episode: Episode) {
+        self.spawn(operator::act(Arc::clone(&self.client), act, episode));
+    }
+
+    /// A bad release is a fault that only its owner can end, unless the cluster has promised to go back.
+    pub fn correct_bad_releases(&mut self) {
+        if self.corrections == MAX_CORRECTIONS {
+            return;
+        }
+        let world = self.client.context.world();
+        let Some(app) = (0..world.apps.len()).find(|app| world.open_steps == 0 && needs_correction(&world, *app)) else { return };
+        let act = JobAct::Deploy(Behaviour::Good);
+        let episode = Episode { act: Act::Job(act), app, machine: 0, choice: 0, from: world.now, until: world.now };
+        drop(world);
+        self.corrections += 1;
+        self.tell_owner(act, episode);
+    }
+
+    fn spawn(&self, step: impl Future<Output = ()> + Send + 'static) {
+        let context = Arc::clone(&self.client.context);
+        context.world().open_steps += 1;
+        self.executor.runtime.spawn(async move {
+            step.await;
+            context.world().open_steps -= 1;
+        });
+    }
+}
+
+fn needs_correction(world: &World, number: usize) -> bool {
+    let app = world.app(number);
+    let Some(job) = world.job(number).filter(|job| !job.stop) else { return false };
+    let is_deployed = world.deployment(number).is_some_and(|row| row.status.is_active());
+    let is_fresh = world.episodes_within(std::time::Duration::from_secs(10)).next().is_some();
+    let release = release_of(job);
+    let was_stable = world.state.job_versions(&job.key).iter().any(|version| version.stable && release_of(version) == release);
+    match world.releases[release].behaviour {
+        Behaviour::Good => false,
+        _ if is_deployed || is_fresh => false,
+        Behaviour::CrashesOnLastMachine if app.kind == Kind::System && app.has(Feature::AutoRevert) => false,
+        _ => was_stable || !app.has(Feature::AutoRevert),
+    }
+}
