@@ -77,7 +77,9 @@ impl Cluster {
             self.run_until(began + Duration::from_millis(step.at))?;
             self.begin(step);
         }
-        self.await_recovery()
+        self.await_recovery()?;
+        recovers::conclude(&mut self.context.world());
+        ControlFlow::Continue(())
     }
 
     fn begin(&mut self, step: Step) {

@@ -99,7 +99,9 @@ impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let possible = Self::possible().0;
         let missing: Vec<_> = possible.difference(&self.0).collect();
-        for pairs in missing.chunk_by(|one, other| one.0 == other.0) {
+        // After a short search, the list would have nearly everything.
+        let listed = if missing.len() * 2 < possible.len() { &missing[..] } else { &[] };
+        for pairs in listed.chunk_by(|one, other| one.0 == other.0) {
             let others: Vec<String> = pairs.iter().map(|(_, other)| other.to_string()).collect();
             writeln!(f, "{} has not met: {}", pairs[0].0, others.join(", "))?;
         }

@@ -25,7 +25,7 @@ impl Cluster {
         if fault == Fault::Death {
             // A cluster survives the death of one machine, unless that has its only server.
             if world.death().is_some() || (servers == 1 && episode.machine == 0) {
-                return;
+                return world.tell(format_args!("machine {} does not die, because the cluster could not survive that", episode.machine));
             }
             episode.until = Duration::MAX;
         }

@@ -149,6 +149,7 @@ impl Machine {
         let world = self.host.context.world();
         let now = world.now;
         os::enter(Kernel {
+            machine: Some(self.host.machine),
             elapsed: now,
             uptime: world.uptime(self.host.machine),
             clock_error: self.clock_error,

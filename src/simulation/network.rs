@@ -115,7 +115,7 @@ impl Network {
     }
 
     pub fn channel(&self, from: Address, to: Address) -> Channel {
-        Channel::simulated(&to.to_string(), Arc::new(Link { network: self.clone(), from, to }))
+        Channel::simulated(to.to_string(), Arc::new(Link { network: self.clone(), from, to }))
     }
 
     /// A channel to the server with this address.

@@ -28,6 +28,7 @@ thread_local! {
 /// What the kernel of one machine says.
 #[derive(Clone, Copy)]
 pub struct Kernel {
+    pub machine: Option<usize>,
     /// The time since the simulation began.
     pub elapsed: Duration,
     pub uptime: Duration,
@@ -39,7 +40,7 @@ pub struct Kernel {
 impl Kernel {
     /// A machine without faults.
     pub const fn at(elapsed: Duration) -> Self {
-        Self { elapsed, uptime: elapsed, clock_error: 0, is_disk_full: false }
+        Self { machine: None, elapsed, uptime: elapsed, clock_error: 0, is_disk_full: false }
     }
 }
 
@@ -54,6 +55,10 @@ pub fn simulate(seed: u64) {
 /// The message of the first panic of a task, if there was one.
 pub fn panicked() -> Option<&'static str> {
     PANIC.get().map(String::as_str)
+}
+
+pub fn current() -> Kernel {
+    KERNEL.get()
 }
 
 /// Selects the machine that runs next.

@@ -8,6 +8,7 @@ use std::{env, fmt, fs, thread};
 use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};
 use nix::sys::time::TimeValLike as _;
 use serde::{Deserialize, Serialize};
+use tracing_subscriber::fmt::format::Writer;
 
 use crate::cluster::Cluster;
 use crate::coverage::Coverage;
@@ -87,7 +88,8 @@ fn child() {
     let directory = PathBuf::from(env::var_os(DIRECTORY).expect("a directory"));
     let (scenario, sabotage) = serde_json::from_slice(&fs::read(directory.join("input")).unwrap()).unwrap();
     if let Ok(filter) = env::var(LOG) {
-        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
+        let timer: fn(&mut Writer<'_>) -> fmt::Result = time_and_machine;
+        tracing_subscriber::fmt().with_timer(timer).with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
     }
     setrlimit(Resource::RLIMIT_CPU, MAX_SECONDS, MAX_SECONDS).unwrap();
     pannier_volumes::system::replace(&BTRFS);
@@ -96,6 +98,13 @@ fn child() {
     let simulating = thread::Builder::new().stack_size(STACK_SIZE).spawn(move || simulate(scenario, sabotage, &own)).unwrap();
     let report = simulating.join().unwrap_or_else(|_| Report::of_crash(os::panicked().unwrap_or_default()));
     fs::write(directory.join("report"), serde_json::to_vec(&report).unwrap()).unwrap();
+}
+
+/// Begins a line of the log.
+fn time_and_machine(line: &mut Writer<'_>) -> fmt::Result {
+    let kernel = os::current();
+    write!(line, "{:>9.3} s", kernel.elapsed.as_secs_f64())?;
+    kernel.machine.map_or(Ok(()), |machine| write!(line, " machine {machine}"))
 }
 
 fn simulate(scenario: Scenario, sabotage: Option<Sabotage>, directory: &Path) -> Report {

@@ -102,7 +102,8 @@ fn one() {
     let mut report = run(&scenario);
     let known = setting("KNOWN");
     let wanted = report.violations.iter().find(|violation| violation.known_as == known).cloned();
-    assert!(wanted.is_some() || known.is_none(), "this scenario does not show that known failure");
+    let shown: Vec<_> = report.violations.iter().filter_map(|violation| violation.known_as.as_ref()).collect();
+    assert!(wanted.is_some() || known.is_none(), "this scenario shows only these known failures: {shown:?}");
     if let Some(wanted) = wanted.filter(|_| setting("WHOLE").is_none()) {
         println!("{wanted}\nreducing {} steps", scenario.steps.len());
         let fails_alike = |report: Report| {
@@ -111,9 +112,9 @@ fn one() {
         scenario = reduce(scenario, |smaller| fails_alike(run(smaller)));
         report = run(&scenario);
     }
-    print!("{report}");
     if let Some(file) = setting("SAVE") {
         fs::write(&file, scenario.to_text()).unwrap_or_else(|error| panic!("cannot write {file}: {error}"));
     }
+    print!("{report}");
     assert!(report.new_violation().is_none(), "a promise is broken");
 }

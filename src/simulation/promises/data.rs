@@ -59,6 +59,13 @@ pub fn write_record(world: &mut World, number: usize) {
     if let Some(violation) = history.check(world, number, &found) {
         world.report(violation);
     }
+    if history.records.last().is_some_and(|last| writer(*last) != number) {
+        world.tell(format_args!(
+            "    a new writer finds {} of {} records in {name}",
+            found.len() / size_of::<Record>(),
+            history.records.len()
+        ));
+    }
     let record = ((number as u64) << 32 | world.now.as_secs()).to_be_bytes();
     (&*file).write_all(&record).unwrap();
     history.records = [found.as_chunks().0, &[record]].concat();
@@ -69,7 +76,9 @@ pub fn note_copy(world: &mut World, machine: usize, content: &[u8]) {
     let Some(last) = content.last_chunk().copied() else { return };
     let task = &world.tasks[writer(last)];
     let name = world.volume_name(task.app, task.instance);
-    world.volumes.entry(name).or_default().copies.insert(machine, last);
+    if world.volumes.entry(name.clone()).or_default().copies.insert(machine, last).is_none() {
+        world.tell(format_args!("  machine {machine} has received a copy of {name}"));
+    }
 }
 
 impl History {

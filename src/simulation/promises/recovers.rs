@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Breach, Violation, consensus};
+use super::{Breach, Violation, consensus, told};
 use crate::machine::Machine;
 use crate::scenario::job_file::{PILOT, release_of};
 use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind};
@@ -20,6 +20,17 @@ pub fn problems(world: &World, machines: &[Machine]) -> Vec<Violation> {
         return vec![Violation::new(Breach::Unsettled, reason)];
     }
     (0..world.apps.len()).filter_map(|app| problem_of(world, app).or_else(|| untrue_status(world, app))).collect()
+}
+
+/// Ends the story of a cluster that has recovered.
+pub fn conclude(world: &mut World) {
+    for app in 0..world.apps.len() {
+        let count = world.job(app).map_or(0, |job| job.groups[0].count);
+        let lost = (0..count).filter(|instance| !can_run(world, app, *instance)).count();
+        let excuse = if lost > 0 { format!("; {lost} cannot run without the dead machine") } else { String::new() };
+        let working = world.working(app).count();
+        world.tell(format_args!("in the end, {working} instances of app-{app} work{excuse}"));
+    }
 }
 
 fn unsettled(world: &World) -> Option<String> {
@@ -61,7 +72,7 @@ fn unused_machine(world: &World, app: usize) -> Option<Violation> {
 }
 
 /// Whether the data of an instance has outlived the death of a machine.
-pub fn can_run(world: &World, app: usize, instance: u32) -> bool {
+fn can_run(world: &World, app: usize, instance: u32) -> bool {
     let Some(death) = world.death() else { return true };
     if !world.living_machines().any(|machine| world.can_have_images(machine, app)) {
         return false;
@@ -86,6 +97,9 @@ fn problem_of_service(world: &World, number: usize, job: &Job) -> Option<Violati
     let violation = |breach, text: String| Some(Violation::of_app(breach, number, text));
     if working.len() < least {
         return violation(Breach::TooFewInstances, format!("{} of {least} instances work", working.len()));
+    }
+    if least == 0 && world.death().is_some_and(|death| world.now < death.from + told::OUTAGE) {
+        return violation(Breach::Unsettled, "its outage is too young to need a condition".to_owned());
     }
     // A release rightly waits for a person if its pilot or a volume is gone.
     if least < most || (app.has(Feature::Stages) && world.has_fault(PILOT, Fault::Death)) {

@@ -10,7 +10,7 @@ use crate::world::World;
 use pannier_alerts::conditions::{Conditions, Observations};
 use pannier_model::condition::{Condition, Importance, Subject};
 
-const OUTAGE: Duration = Duration::from_secs(60);
+pub const OUTAGE: Duration = Duration::from_secs(60);
 
 /// Listing the conditions takes long.
 const INTERVAL: u64 = 5;
@@ -60,7 +60,7 @@ pub fn status(world: &World, app: usize) -> Vec<String> {
         let event =
             row.task_states.values().flat_map(|task| &task.events).max_by_key(|event| event.time).map_or("", |event| &event.message);
         let place = format!("{} of version {} on {}", row.id.short(), row.job.version, row.node_name);
-        lines.push(format!("{place}: {:?}, {:?}, {event}", row.desired_status, row.client_status));
+        lines.push(format!("{place}: desired {:?}, reported {:?}, last event {event:?}", row.desired_status, row.client_status));
     }
     lines
 }

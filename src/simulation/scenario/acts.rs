@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{App, Feature, Kind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a variant of JobAct, NodeAct or Fault, as in scenario/acts.rs")]
 pub enum Act {
     Job(JobAct),
     Node(NodeAct),

@@ -15,6 +15,7 @@ pub use acts::{Act, Behaviour, Fault, JobAct, NodeAct};
 use pannier_model::JobKey;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// It also determines latencies, and the random numbers of the agents.
     pub seed: u64,
@@ -28,6 +29,7 @@ pub struct Scenario {
 
 /// A job through all its versions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct App {
     pub kind: Kind,
     pub count: u32,
@@ -75,6 +77,7 @@ pub enum Feature {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Step {
     /// In milliseconds since all applications were running.
     pub at: u64,
@@ -106,7 +109,9 @@ impl Scenario {
     pub fn load(file: &Path) -> Self {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {}: {error}", file.display()));
         let scenario: Self = serde_json::from_str(&text).unwrap_or_else(|error| panic!("{} is no scenario: {error}", file.display()));
-        assert!(scenario.is_valid(), "the machines, features and steps of {} do not fit together", file.display());
+        if let Some(mistake) = scenario.mistake() {
+            panic!("{}: {mistake}", file.display());
+        }
         scenario
     }
 
@@ -115,10 +120,22 @@ impl Scenario {
         serde_json::to_string(self).unwrap().replace(r#"{"kind""#, "\n  {\"kind\"").replace(r#"{"at""#, "\n  {\"at\"") + "\n"
     }
 
-    fn is_valid(&self) -> bool {
-        (1..=self.machines).contains(&self.servers)
-            && self.apps.iter().all(App::is_valid)
-            && self.steps.iter().all(|step| self.apps.get(step.app).is_some_and(|app| step.act.fits(app)))
+    fn mistake(&self) -> Option<String> {
+        if !(3..=250).contains(&self.machines) || !(1..=self.machines).contains(&self.servers) {
+            return Some("a cluster has 3 to 250 machines, and at most one server on each".to_owned());
+        }
+        for (number, app) in self.apps.iter().enumerate() {
+            if let Some(feature) = app.features.iter().find(|feature| !app.allows(**feature)) {
+                return Some(format!("{feature:?} does not fit the kind or the other features of app {number}; see `App::allows`"));
+            }
+            if app.has(Feature::Standby) && app.count != 1 {
+                return Some(format!("app {number} has a standby, and so needs the count 1"));
+            }
+        }
+        if let Some(step) = self.steps.iter().find(|step| !self.apps.get(step.app).is_some_and(|app| step.act.fits(app))) {
+            return Some(format!("{:?} does not fit app {}; see `Act::fits`", step.act, step.app));
+        }
+        (!self.steps.is_sorted_by_key(|step| step.at)).then(|| "the steps are not in the order of their times".to_owned())
     }
 }
 

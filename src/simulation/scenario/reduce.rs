@@ -7,7 +7,7 @@ pub fn reduce(mut scenario: Scenario, mut fails: impl FnMut(&Scenario) -> bool) 
     let mut attempt = |scenario: &mut Scenario, change: &dyn Fn(&mut Scenario)| {
         let mut smaller = scenario.clone();
         change(&mut smaller);
-        if smaller != *scenario && smaller.is_valid() && fails(&smaller) {
+        if smaller != *scenario && smaller.mistake().is_none() && fails(&smaller) {
             *scenario = smaller;
         }
     };
