@@ -78,6 +78,7 @@ fn a_crash_loop_is_told_everywhere_with_its_cause() {
     let status = agent.cli_ok(&["job", "status", "crashing"]);
     assert!(status.contains("restarting: 0 of 2 instances run") && status.contains("pannier alloc logs -stderr -task server"), "{status}");
 
+    agent.wait("the verdict", || agent.allocations("crashing")[0]["Health"]["Reason"] == "crashed");
     let allocation = agent.allocations("crashing")[0]["ID"].as_str().expect("an id").to_owned();
     for command in [["job", "allocs", "crashing"], ["job", "explain", "crashing"], ["node", "status", "-self"]] {
         let text = agent.cli_ok(&command);
@@ -155,11 +156,41 @@ fn a_failed_update_ends_with_what_is_left_and_what_helps() {
         assert!(said.contains(text) || status.contains(text), "{text}: {said}\n{status}");
     }
     assert!(said.contains("pannier job revert shop 0"), "{said}");
-    let again = agent.cli_ok(&["job", "run", &broken]);
-    assert!(
-        again.contains("unchanged, and the deployment of version 1 failed") && again.contains("`pannier job revert shop 0`"),
-        "{again}"
-    );
+}
+
+#[test]
+fn a_task_that_waits_for_its_restart_is_not_healthy_for_its_dependents() {
+    let agent = TestAgent::start();
+    let database = service("db", 1, "exec sleep 1000").replace("attempts = 0", "attempts = 1\n delay = \"10m\"\n interval = \"1h\"");
+    agent.cli_ok(&["job", "run", &write_job(&agent, "db", &database)]);
+    let allocation = || agent.allocations("db").remove(0);
+    agent.cli_ok(&["alloc", "signal", "-s", "SIGKILL", allocation()["ID"].as_str().expect("an id")]);
+    agent.wait("the crash", || allocation()["Health"]["Reason"] == "crashed");
+
+    let app = service("app", 1, "exec sleep 1000").replace("count = 1", "depends_on \"web\" {\n job = \"db\"\n }");
+    agent.cli_ok(&["job", "run", "-detach", &write_job(&agent, "app", &app)]);
+    agent.wait("the evaluation", || agent.get("/v1/job/app/evaluations")[0]["Status"] != "pending");
+    assert!(agent.allocations("app").is_empty());
+}
+
+#[test]
+fn the_same_file_tries_again_after_a_failed_deployment() {
+    let agent = TestAgent::start();
+    let directory = agent.dir.path().join("jobs");
+    fs::create_dir(&directory).expect("a directory");
+    let text = service("shop", 1, "exec sleep 1000").replace("auto_revert       = false", "health_check = \"manual\"");
+    let file = write_job(&agent, "jobs/shop", &text.replace("20s", "20m").replace("30s", "30m"));
+    let run = ["job", "run", "-detach", &file];
+    let apply = ["apply", "-detach", directory.to_str().expect("UTF-8")];
+    let deployment = || agent.get("/v1/job/shop/deployment");
+    for (version, command) in [&run[..], &run[..], &apply[..]].into_iter().enumerate() {
+        agent.cli_ok(command);
+        agent.wait("a new deployment", || deployment()["JobVersion"] == version);
+        agent.cli_ok(command);
+        agent.cli_ok(&["deployment", "fail", "-detach", deployment()["ID"].as_str().expect("an id")]);
+        assert!(!agent.cli(&["job", "run", "-detach", "-check-index", "1", &file]).status.success());
+        assert_eq!(agent.get("/v1/job/shop")["Version"], version);
+    }
 }
 
 #[test]

@@ -106,6 +106,8 @@ pub struct SyncOptions {
     pub force: bool,
     /// Lets jobs start on empty volumes in place of volumes with data.
     pub start_empty: bool,
+    /// Submits unchanged jobs again if their deployments have failed. The API sets it for a requested sync, but not for a webhook.
+    pub redeploys: bool,
 }
 
 /// The result of the last sync. It has no time of the last poll, because a poll without news writes nothing.

@@ -1,6 +1,7 @@
 //! The condition of a job: how many of its instances run, and what is wrong with the others.
 //!
-//! Everything that shows a job uses this module, so that all views agree.
+//! Everything that shows a job uses this module, so that all views agree. An instance counts as running only if its
+//! [verdict](pannier_model::verdict) allows that. This module adds the causes, and remembers a crash loop between its crashes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,9 +14,10 @@ use pannier_model::endpoint::ServiceStatus;
 pub use pannier_model::job_report::{JobHealth, ProblemKind};
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::readiness::{FailingCheck, Readiness};
+use pannier_model::verdict::{Failure, Health};
 use pannier_model::{
-    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, TaskEvent, Text,
-    event_kind, node_pool,
+    AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, TaskEvent,
+    Text, event_kind, node_pool,
 };
 use pannier_util::clock::Timestamp;
 
@@ -228,10 +230,16 @@ impl State {
                     let cause = "it has ports, but has ended with exit code 0; `restart: always` would start it again".to_owned();
                     return troubled(ProblemKind::Failed, task, state.restarts, cause, None);
                 }
-                if let Some((task, _)) = row.task_states.iter().find(|(_, state)| state.is_paused()) {
-                    return troubled(ProblemKind::Unhealthy, task, 0, "it is paused".to_owned(), None);
+                let health = self.health_of(row, now);
+                let failure = health.verdict.failure();
+                match failure {
+                    Some(silence @ Failure::NodeUnreachable) => {
+                        return troubled(ProblemKind::Disconnected, &nobody, 0, silence.to_string(), None);
+                    }
+                    Some(Failure::Paused(task)) => return troubled(ProblemKind::Unhealthy, task, 0, "it is paused".to_owned(), None),
+                    _ => {}
                 }
-                if let Some((task, state)) = restarting_task(row, now) {
+                if let Some((task, state)) = restarting_task(row, failure, now) {
                     let cause = cause(state).unwrap_or_else(|| "it ended".to_owned());
                     let restarts = state.failures_in_a_row().unwrap_or(state.restarts);
                     return troubled(ProblemKind::Restarting, task, restarts, cause, next_start(state));
@@ -261,14 +269,7 @@ impl State {
                     let cause = format!("no instance passes the checks of the service {:?}", &*service.name);
                     return troubled(ProblemKind::Unhealthy, &service.task, 0, cause, None);
                 }
-                let is_unchecked = !row.endpoints.passes_checks();
-                // The verdict of a deployment does not change, but the instance may have recovered since the deployment ended.
-                let is_judged =
-                    || is_unchecked || row.deployment.and_then(|id| self.deployment(id)).is_some_and(|row| row.status.is_active());
-                if row.health() == Some(false) && row.job.version == job.version && is_judged() {
-                    return troubled(ProblemKind::Unhealthy, &nobody, 0, "it did not become healthy in time".to_owned(), None);
-                }
-                if is_unchecked { Instance::Starts } else { Instance::Runs }
+                by_verdict(job, row, &health)
             }
         }
     }
@@ -315,21 +316,43 @@ impl State {
         }
     }
 
-    /// The problem that the last deployment failed, if it belongs to this version.
+    /// The last deployment, if it belongs to this version and has failed.
+    pub fn failed_deployment_of(&self, job: &Job) -> Option<&Deployment> {
+        let deployment: &Deployment = self.latest_deployment(&job.key)?;
+        let is_own = deployment.job.version == job.version && deployment.job_create_index == job.create_index;
+        (is_own && deployment.status == DeploymentStatus::Failed).then_some(deployment)
+    }
+
+    /// The current version, if its deployment has failed and `submitted` is the same job. Submitting it then tries again.
+    pub fn version_to_redeploy(&self, submitted: &Job) -> Option<&Job> {
+        let current: &Job = self.job(&submitted.key)?;
+        self.failed_deployment_of(current)?;
+        let scaled = self.with_scaled_counts(submitted);
+        (!current.stop && current.same_specification(scaled.as_ref().unwrap_or(submitted))).then_some(current)
+    }
+
+    /// The problem that the deployment of this version has failed.
     fn failed_deployment(&self, job: &Job) -> Option<JobProblem> {
-        let deployment = self.latest_deployment(&job.key)?;
-        if deployment.status != DeploymentStatus::Failed
-            || deployment.job.version != job.version
-            || deployment.job_create_index != job.create_index
-        {
-            return None;
-        }
+        let deployment = self.failed_deployment_of(job)?;
         let stable = self.job_versions(&job.key).into_iter().find(|other| other.stable && !other.stop && other.version < job.version);
         let is_rollback = stable.as_ref().is_some_and(|stable| stable.same_specification(job));
         let kind = ProblemKind::Deployment { version: job.version, stable: stable.map(|stable| stable.version), is_rollback };
         let cause = deployment.status_description.to_string();
         Some(JobProblem { kind, group: Text::default(), count: 0, cause, example: None, next_try: None })
     }
+}
+
+/// The state of a started instance for which no more specific cause is known.
+fn by_verdict(job: &Job, row: &Allocation, health: &Health) -> Instance {
+    let cause = match health.verdict.failure() {
+        None if health.works() && row.endpoints.passes_checks() => return Instance::Runs,
+        None => return Instance::Starts,
+        // The prestart tasks of a run may take any time.
+        Some(Failure::Overdue) if job.group(&row.group).is_some_and(|group| job.runs_to_end(group)) => return Instance::Starts,
+        Some(Failure::Overdue | Failure::Rejected) => "it did not become healthy in time".to_owned(),
+        Some(failure) => failure.to_string(),
+    };
+    Instance::Troubled { kind: ProblemKind::Unhealthy, task: Text::default(), restarts: 0, cause, next_try: None }
 }
 
 /// Only the node's agent, or its connection to the servers, may have failed.
@@ -350,19 +373,21 @@ fn add(problems: &mut Vec<JobProblem>, new: JobProblem) {
 }
 
 /// The task of an instance that keeps ending and being restarted. With several, the one that was restarted most often.
-fn restarting_task(row: &Allocation, now: Timestamp) -> Option<(&Text, &TaskState)> {
-    row.task_states.iter().filter(|(_, state)| is_restarting(row, state, now)).max_by_key(|(_, state)| state.restarts)
+fn restarting_task<'a>(row: &'a Allocation, failure: Option<&Failure>, now: Timestamp) -> Option<(&'a Text, &'a TaskState)> {
+    row.task_states.iter().filter(|(name, _)| is_restarting(row, name, failure, now)).max_by_key(|(_, state)| state.restarts)
 }
 
-/// The condition of an instance in one word: `stopping`, `stopped`, `paused`, `restarting`, `unhealthy`, or else its client status.
-pub fn of_instance(row: &Allocation, now: Timestamp) -> &'static str {
+/// The condition of an instance in one word: `stopping`, `stopped`, `unreachable`, `paused`, `restarting`, `unhealthy`, or else its
+/// client status. `failure` is that of its verdict.
+pub fn of_instance(row: &Allocation, failure: Option<&Failure>, now: Timestamp) -> &'static str {
     match row.client_status {
         status if status.is_terminal() => status.name(),
         _ if row.is_server_terminal() => "stopping",
         _ if row.task_states.values().any(TaskState::is_stopped) => "stopped",
+        AllocClientStatus::Pending | AllocClientStatus::Running if matches!(failure, Some(Failure::NodeUnreachable)) => "unreachable",
         _ if row.task_states.values().any(TaskState::is_paused) => "paused",
-        AllocClientStatus::Pending | AllocClientStatus::Running if restarting_task(row, now).is_some() => "restarting",
-        AllocClientStatus::Running if row.endpoints.failing_checks().next().is_some() => "unhealthy",
+        AllocClientStatus::Pending | AllocClientStatus::Running if restarting_task(row, failure, now).is_some() => "restarting",
+        AllocClientStatus::Running if failure.is_some() || row.endpoints.failing_checks().next().is_some() => "unhealthy",
         status => status.name(),
     }
 }
@@ -374,8 +399,15 @@ pub fn next_start(state: &TaskState) -> Option<Timestamp> {
     Some(event.time + Duration::from_nanos(delay))
 }
 
-/// Whether a task of the allocation keeps ending and being restarted.
-pub fn is_restarting(row: &Allocation, state: &TaskState, now: Timestamp) -> bool {
+/// Whether a task of the allocation keeps ending and being restarted. `failure` is that of the allocation's verdict.
+pub fn is_restarting(row: &Allocation, task: &str, failure: Option<&Failure>, now: Timestamp) -> bool {
+    let Some(state) = row.task_states.get(task) else { return false };
+    let has_crashed = matches!(failure, Some(Failure::Crashed(name)) if **name == *task);
+    (has_crashed && !state.failed && halt(state).is_none()) || is_in_crash_loop(row, state, now)
+}
+
+/// Whether the task is likely to crash again. With a short observation time, its verdict is "healthy" between two crashes.
+fn is_in_crash_loop(row: &Allocation, state: &TaskState, now: Timestamp) -> bool {
     let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER) && !has_recovered(row, state, now);
     // One restart after a restart request or a reboot is expected. Further ones are failures.
     let was_expected = || {

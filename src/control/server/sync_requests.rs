@@ -30,6 +30,7 @@ impl SyncRequests {
         let request = all.entry(source.into()).or_default();
         request.options.force |= options.force;
         request.options.start_empty |= options.start_empty;
+        request.options.redeploys |= options.redeploys;
         request.waiting.retain(|sender| !sender.is_closed());
         request.waiting.push(sender);
         // `wait` takes the two locks in the other order.

@@ -22,7 +22,7 @@ impl Client {
     }
 
     /// Syncs now, and returns the source afterwards. A failed sync is no error: see `failure`, and `syncing` for one that takes long.
-    pub async fn sync_source(&self, name: &str, SyncOptions { force, start_empty }: SyncOptions) -> Result<Source, ClientError> {
+    pub async fn sync_source(&self, name: &str, SyncOptions { force, start_empty, .. }: SyncOptions) -> Result<Source, ClientError> {
         self.fetch(ApiRequest::new(Method::PUT, &["source", name, "sync"]).flag("force", force).flag("start_empty", start_empty)).await
     }
 

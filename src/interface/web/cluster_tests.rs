@@ -88,6 +88,17 @@ async fn a_healthy_overview_has_figures_charts_and_jobs() {
 }
 
 #[tokio::test]
+async fn instances_on_a_silent_node_are_not_healthy() {
+    let mut state = healthy();
+    state.must(Command::SetSuspectNodes { suspect: vec![NodeId(1)], recovered: Vec::new() });
+    assert_in_order(&text(&state, "/ui/").await, &["Instances 0 of 2 healthy"]);
+    for path in ["/ui/jobs/shop@default".to_owned(), format!("/ui/clients/{}", NodeId(1))] {
+        let page = html_for(Principal::Root, &state, &path).await;
+        assert!(page.contains("state bad\">unreachable</span>"), "{page}");
+    }
+}
+
+#[tokio::test]
 async fn a_silent_node_is_shown_at_once_and_before_other_problems() {
     let mut state = healthy();
     test_states::add_job(&mut state, &JobKey::new("default", "api"), 10);

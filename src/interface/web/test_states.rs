@@ -70,7 +70,12 @@ pub fn add_job(state: &mut State, key: &JobKey, number: u128) {
     let ids: Vec<_> = state.allocations_of_job(key).map(|row| row.id).collect();
     for (id, client_status) in ids.into_iter().zip([AllocClientStatus::Running, AllocClientStatus::Failed]) {
         let body = Arc::new(EventBody { kind: text.clone(), message: text.clone(), details: Default::default(), fails_task: false });
-        let task = TaskState { state: TaskRunState::Running, events: vec![TaskEvent { time: at, body }], ..TaskState::default() };
+        let task = TaskState {
+            state: TaskRunState::Running,
+            started_at: Some(at),
+            events: vec![TaskEvent { time: at, body }],
+            ..TaskState::default()
+        };
         let update = AllocationUpdate {
             id,
             client_status,

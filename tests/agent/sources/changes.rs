@@ -79,6 +79,27 @@ fn an_automatic_revert_is_not_fought() {
 }
 
 #[test]
+fn only_a_requested_sync_repeats_a_failed_deployment() {
+    let agent = TestAgent::start_temporary();
+    let repository = Repository::create();
+    let host = repository.serve_http();
+    let group = "restart {\nattempts = 0\nmode = \"fail\"\n}\nreschedule {\nattempts = 0\nunlimited = false\n}";
+    repository.commit("Add web", &[("web.nomad.hcl", &job_with("web", "bad", group, "exit 3"))]);
+    agent.cli_ok(&["source", "create", "shop", "-url", &host.url, "-interval", "1s"]);
+    agent.wait("the job", || release(&agent, "web") == "bad");
+    let version = agent.get("/v1/job/web")["Version"].as_u64().expect("a version");
+    agent.wait("the failure", || {
+        let deployment = agent.get("/v1/job/web/deployment");
+        deployment["JobVersion"] == version && deployment["Status"] == "failed"
+    });
+    let commit = repository.commit("Add db", &[("db.nomad.hcl", &job("db", "1"))]);
+    agent.wait("a poll", || agent.get("/v1/source/shop")["Commit"]["ID"] == commit.as_str());
+    assert_eq!(agent.get("/v1/job/web")["Version"], version);
+    sync(&agent, "shop");
+    assert_eq!(agent.get("/v1/job/web")["Version"], version + 1);
+}
+
+#[test]
 fn pruning_stops_only_own_jobs_and_a_job_has_one_source() {
     let (agent, repository) = (TestAgent::start_temporary(), Repository::create());
     let host = repository.serve_http();

@@ -63,6 +63,18 @@ impl Allocation {
             && !self.task_states.values().any(|task| task.state == TaskRunState::Pending && task.started_at.is_some())
     }
 
+    /// The part of the [verdict](crate::verdict) that needs no clock: it runs, its checks pass, and its deployment has found it healthy.
+    ///
+    /// The state machine uses this, so the result for a given row must never change. A main task that waits for its restart counts
+    /// because its node lists it in `unready_tasks`.
+    pub fn is_ready_for_dependents(&self) -> bool {
+        self.client_status == AllocClientStatus::Running
+            && !self.is_server_terminal()
+            && !self.task_states.values().any(crate::TaskState::is_stopped)
+            && (self.deployment.is_none() || self.health() == Some(true))
+            && self.endpoints.passes_checks()
+    }
+
     /// Whether it has finished or was stopped, and waits for a user. Nobody else should wait for its health.
     pub fn is_stopped_in_place(&self) -> bool {
         !self.is_terminal() && self.task_states.values().any(crate::TaskState::is_stopped)

@@ -66,7 +66,7 @@ fn report_with(state: &mut State, id: AllocId, client_status: AllocClientStatus,
 }
 
 fn running() -> TaskState {
-    TaskState { state: TaskRunState::Running, ..TaskState::default() }
+    TaskState { state: TaskRunState::Running, started_at: Some(Timestamp(1)), ..TaskState::default() }
 }
 
 fn at(state: &State, seconds: i64) -> JobCondition {
@@ -95,7 +95,8 @@ fn a_task_that_ends_again_and_again_does_not_run() {
     // The task has run for a while since then.
     assert_eq!(at(&state, 100).health, JobHealth::Running);
 
-    let asked = TaskState { events: vec![event("Restart Signaled", &[]), event("Terminated", &[("exit_code", "143")])], ..crashing };
+    let events = vec![event("Restart Signaled", &[]), event("Terminated", &[("exit_code", "143")]), event("Started", &[])];
+    let asked = TaskState { events, ..crashing };
     report(&mut state, ids[1], AllocClientStatus::Running, asked.clone());
     assert_eq!(at(&state, 15).health, JobHealth::Running);
 
@@ -199,4 +200,12 @@ fn an_instance_starts_until_its_checks_have_a_result() {
     report_with(&mut state, ids[0], AllocClientStatus::Running, running(), Some(ServiceStatus::Passing));
     report_with(&mut state, ids[1], AllocClientStatus::Running, running(), Some(ServiceStatus::Pending));
     assert_eq!((at(&state, 1).health, at(&state, 1).running), (JobHealth::Starting, 1));
+}
+
+#[test]
+fn a_crash_during_a_requested_restart_is_a_problem() {
+    let (mut state, ids) = state(JobType::Service);
+    let events = vec![event("Restart Signaled", &[]), event("Restarting", &[(pannier_model::event_kind::FAILURES_DETAIL, "1")])];
+    report(&mut state, ids[0], AllocClientStatus::Running, TaskState { state: TaskRunState::Pending, restarts: 1, events, ..running() });
+    assert_eq!(at(&state, 1).health, JobHealth::Restarting);
 }

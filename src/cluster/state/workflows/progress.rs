@@ -44,7 +44,13 @@ impl State {
         let mut live = workflow.live_of(self, &group.name).filter(|row| !runs_to_end || row.create_index >= step.since);
         if runs_to_end {
             let has_started = step.started_at.is_some() && (step.gate == Gate::Open || !group.run_once);
-            return Progress { runs_to_end, has_started, is_healthy: live.any(|row| is_healthy(row)), outcome, absence: None };
+            return Progress {
+                runs_to_end,
+                has_started,
+                is_healthy: live.any(|row| row.is_ready_for_dependents()),
+                outcome,
+                absence: None,
+            };
         }
         if step.gate != Gate::Open {
             return Progress { outcome, ..Progress::default() };
@@ -60,7 +66,7 @@ impl State {
             row.client_status == AllocClientStatus::Running && !row.task_states.values().any(TaskState::is_stopped_on_request)
         };
         let running = || live().filter(|row| row.job.modify_index == job.job_modify_index && runs(row));
-        let is_healthy = running().filter(|row| is_healthy(row)).count() >= wanted;
+        let is_healthy = running().filter(|row| row.is_ready_for_dependents()).count() >= wanted;
         let deployment = self.latest_deployment(&job.key).filter(|row| row.job.modify_index == job.job_modify_index);
         let has_failed = !is_healthy && deployment.is_some_and(|row| row.status == DeploymentStatus::Failed);
         Progress {
@@ -77,7 +83,7 @@ impl State {
         let mut progress = Progress {
             runs_to_end: true,
             has_started: rows.iter().any(|row| row.task_states.values().any(|task| task.started_at.is_some())),
-            is_healthy: rows.iter().any(|row| is_healthy(row)),
+            is_healthy: rows.iter().any(|row| row.is_ready_for_dependents()),
             outcome: None,
             absence: None,
         };
@@ -98,13 +104,4 @@ impl State {
         }
         progress
     }
-}
-
-/// It runs, its checks pass, and its deployment, if it has one, has found it healthy.
-fn is_healthy(row: &Allocation) -> bool {
-    row.client_status == AllocClientStatus::Running
-        && !row.is_server_terminal()
-        && !row.task_states.values().any(TaskState::is_stopped)
-        && (row.deployment.is_none() || row.health() == Some(true))
-        && row.endpoints.passes_checks()
 }

@@ -258,7 +258,12 @@ fn a_crashing_database_comes_before_the_job_that_needs_it() {
 fn report_event(state: &mut State, job: &str, message: String) {
     let body = EventBody { kind: "Driver".into(), message: message.into(), details: Default::default(), fails_task: false };
     let events = vec![TaskEvent { time: at(0), body: body.into() }];
-    report(state, job, AllocClientStatus::Running, TaskState { state: TaskRunState::Running, events, ..TaskState::default() });
+    report(
+        state,
+        job,
+        AllocClientStatus::Running,
+        TaskState { state: TaskRunState::Running, started_at: Some(at(0)), events, ..TaskState::default() },
+    );
 }
 
 #[test]

@@ -74,7 +74,12 @@ fn fail(state: &mut State, job: &str) {
 }
 
 fn recover(state: &mut State, job: &str) {
-    report(state, job, AllocClientStatus::Running, TaskState { state: TaskRunState::Running, ..TaskState::default() });
+    report(
+        state,
+        job,
+        AllocClientStatus::Running,
+        TaskState { state: TaskRunState::Running, started_at: Some(at(0)), ..TaskState::default() },
+    );
 }
 
 fn kill_node(state: &mut State) {

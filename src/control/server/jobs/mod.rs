@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
-use pannier_model::actor::Actor;
+use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::release::Release;
 use pannier_model::scaling::ScalingEvent;
 use pannier_model::workflow::{Condition, Dependency};
@@ -29,7 +29,13 @@ fn undoes_scaling(state: &State, job: &Job, group: &str, count: u32) -> bool {
     scaled.groups == job.groups && job.differs_only_in_counts(&previous)
 }
 
+/// Whether a source submits the job with parked routes, which it does at each poll until the job is healthy. It names no commit then.
+fn is_parked_by_source(job: &Job) -> bool {
+    job.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::Source && actor.commit.is_none())
+}
+
 impl Server {
+    /// Registers a job. An unchanged job gets a new version only if its deployment has failed.
     pub async fn register_job(&self, request: RegisterJob) -> Result<Registered, ServerError> {
         check_registration(&self.store().load())?;
         let mut job = request.job;
@@ -44,6 +50,16 @@ impl Server {
                 enforce_index = enforce_index.or(Some(current.job_modify_index));
             }
             keep(&mut job.groups, &current.groups, request.preserve_counts, request.preserve_resources);
+        }
+        if let Some(failed) = state.version_to_redeploy(&job)
+            && enforce_index.is_none_or(|index| index == failed.job_modify_index)
+            && !is_parked_by_source(&job)
+        {
+            // The failed deployment may be the one that an earlier attempt of this request has started.
+            if let Some(before) = self.registered_before(&job.key) {
+                return Ok(before);
+            }
+            return Box::pin(self.redeploy(failed, job.submitter, request.eval_priority)).await;
         }
         self.register(job, request.submission, enforce_index, request.eval_priority, EvalTrigger::JobRegister).await
     }
@@ -188,10 +204,15 @@ impl Server {
         Ok(Registered { eval_id, index: reply.index, job_modify_index })
     }
 
-    pub(super) async fn redeploy(&self, job: &Job, submitter: Option<Arc<Actor>>) -> Result<Registered, ServerError> {
+    pub(super) async fn redeploy(
+        &self,
+        job: &Job,
+        submitter: Option<Arc<Actor>>,
+        eval_priority: Option<u8>,
+    ) -> Result<Registered, ServerError> {
         let submitter = self.storable(submitter).await;
         let now = Timestamp::now();
-        let evaluation = self.evaluation_for(job, EvalTrigger::JobRegister, None, now);
+        let evaluation = self.evaluation_for(job, EvalTrigger::JobRegister, eval_priority, now);
         let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
         let command = Command::RedeployJob { key: job.key.clone(), enforce_index: job.job_modify_index, evaluation, at: now, submitter };
         let reply = self.propose(command).await?;
@@ -206,7 +227,15 @@ impl Server {
     /// The same in a state that need not be the cluster's.
     pub fn plan_job_in(state: &State, job: &Job) -> DryRun {
         let now = Timestamp::now();
-        if job.has_steps() || state.has_steps(&job.key) { steps::plan(state, job, now) } else { dry_run(&View(state), job, now) }
+        let mut run =
+            if job.has_steps() || state.has_steps(&job.key) { steps::plan(state, job, now) } else { dry_run(&View(state), job, now) };
+        if let Some(failed) = state.version_to_redeploy(job) {
+            run.warnings.push(format!(
+                "the job is unchanged, but the deployment of version {} has failed: submitting it tries again",
+                failed.version
+            ));
+        }
+        run
     }
 
     /// Explains why the job's instances are on their nodes, or why they are not placed.

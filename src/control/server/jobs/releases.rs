@@ -7,7 +7,7 @@ use crate::{Registered, Server, ServerError, check_registration};
 use pannier_model::actor::Actor;
 use pannier_model::release::{Release, Revert, RevertedItems};
 use pannier_model::variable::{Items, SealedItems, VariableChange, VariableKey};
-use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Job};
+use pannier_model::{EvalTrigger, Job};
 use pannier_state::requests::RevertJob;
 use pannier_state::{Command, State, Submission};
 use pannier_util::clock::Timestamp;
@@ -51,11 +51,10 @@ impl Server {
         if !problems.is_empty() {
             return Err(ServerError::Invalid(problems));
         }
-        let has_failed = |row: &Arc<Deployment>| row.job == current.reference() && row.status == DeploymentStatus::Failed;
         let is_same = current.same_specification(&job) && !state.reverts_more_than_specification(&job, &current);
-        if is_same && state.latest_deployment(&key).is_some_and(has_failed) {
+        if is_same && state.failed_deployment_of(&current).is_some() {
             // A rollback has failed. A registration would change nothing.
-            return self.redeploy(&current, job.submitter).await;
+            return self.redeploy(&current, job.submitter, None).await;
         }
         self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
     }

@@ -35,7 +35,7 @@ impl Server {
         } else if !has_steps {
             return self.evaluate_job(key, true).await;
         } else if !job.job_type.is_batch() {
-            return self.redeploy(&job, submitter).await;
+            return self.redeploy(&job, submitter, None).await;
         } else {
             let repeats_handlers = Box::pin(self.raft().can_use_level(HANDLERS_SINCE)).await;
             if let Some(step) = state.unfinished_handler(&job).filter(|_| repeats_handlers && !force) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 
+use pannier_model::verdict::{Failure, Verdict};
 use pannier_model::{Job, JobType, StopReason, TaskGroup};
 use pannier_state::{State, condition};
 use pannier_util::clock::Timestamp;
@@ -20,8 +21,10 @@ pub struct StubFields {
     pub task_states: bool,
 }
 
-/// A row of a list. `job` is the version of the job that the allocation runs, if the state still has it.
-pub fn stub(allocation: &pannier_model::Allocation, job: Option<&Job>, fields: StubFields) -> AllocationListStub {
+/// A row of a list.
+pub fn stub_in(state: &State, allocation: &pannier_model::Allocation, fields: StubFields) -> AllocationListStub {
+    let job = state.specification(&allocation.job);
+    let verdict = state.health_of(allocation, Timestamp::now()).verdict;
     let group = job.and_then(|job| job.group(&allocation.group));
     AllocationListStub {
         id: allocation.id.to_string(),
@@ -38,7 +41,8 @@ pub fn stub(allocation: &pannier_model::Allocation, job: Option<&Job>, fields: S
         desired_status: allocation.desired_status.into(),
         desired_description: StopReason::describe(allocation).to_owned(),
         client_status: allocation.client_status.into(),
-        condition: condition(allocation),
+        condition: condition(allocation, verdict.failure()),
+        health: Some((&verdict).into()),
         client_description: allocation.client_description.to_string(),
         desired_transition: (&allocation.desired_transition).into(),
         task_states: if fields.task_states { task_states(allocation) } else { Default::default() },
@@ -55,13 +59,8 @@ pub fn stub(allocation: &pannier_model::Allocation, job: Option<&Job>, fields: S
     }
 }
 
-/// A row of a list. Finds the job in the state.
-pub fn stub_in(state: &State, allocation: &pannier_model::Allocation, fields: StubFields) -> AllocationListStub {
-    stub(allocation, state.specification(&allocation.job).map(AsRef::as_ref), fields)
-}
-
-/// The allocation with all fields. The job is included if `with_job` is set.
-pub fn full(allocation: &pannier_model::Allocation, job: Option<&Job>, with_job: bool) -> Allocation {
+/// The allocation with all fields. The job is included if `with_job` is set. An event has no `verdict`, because it is read later.
+pub fn full(allocation: &pannier_model::Allocation, job: Option<&Job>, with_job: bool, verdict: Option<&Verdict>) -> Allocation {
     let group = job.and_then(|job| job.group(&allocation.group));
     let mut private_ports = BTreeMap::new();
     for port in allocation.ports.iter() {
@@ -85,7 +84,8 @@ pub fn full(allocation: &pannier_model::Allocation, job: Option<&Job>, with_job:
         desired_description: StopReason::describe(allocation).to_owned(),
         desired_transition: (&allocation.desired_transition).into(),
         client_status: allocation.client_status.into(),
-        condition: condition(allocation),
+        condition: condition(allocation, verdict.and_then(Verdict::failure)),
+        health: verdict.map(Into::into),
         client_description: allocation.client_description.to_string(),
         task_states: task_states(allocation),
         deployment_id: optional_id(allocation.deployment),
@@ -133,8 +133,8 @@ pub fn drain_warning(state: &State, allocation: &pannier_model::Allocation) -> O
     Some(format!("writes to host volume {name:?}: on another node it starts without that data"))
 }
 
-fn condition(allocation: &pannier_model::Allocation) -> Option<String> {
-    let word = condition::of_instance(allocation, Timestamp::now());
+fn condition(allocation: &pannier_model::Allocation, failure: Option<&Failure>) -> Option<String> {
+    let word = condition::of_instance(allocation, failure, Timestamp::now());
     (word != allocation.client_status.name()).then(|| word.to_owned())
 }
 

@@ -37,7 +37,9 @@ impl Trial<'_> {
                 return Err(Refusal::of(format!("{} {message}", step.subject())));
             }
             self.keep_counts(&mut job, current, step);
-            if current.same_specification(&job) {
+            // A source decides that itself, because its polls must not repeat a failed deployment.
+            let redeploys = self.syncing_source().is_none() && self.state.version_to_redeploy(&job).is_some();
+            if current.same_specification(&job) && !redeploys {
                 return Ok(());
             }
         }

@@ -176,7 +176,7 @@ impl Event {
             Self::Job { kind, row } => (kind, json!({ "Job": crate::jobs::json::to_value(row) })),
             Self::Node { kind, row } => (kind, json!({ "Node": types::node::Node::from(&**row) })),
             Self::Allocation { kind, row, job } => {
-                (kind, json!({ "Allocation": crate::allocations::convert::full(row, job.as_deref(), false) }))
+                (kind, json!({ "Allocation": crate::allocations::convert::full(row, job.as_deref(), false, None) }))
             }
             Self::Evaluation { row } => ("EvaluationUpdated", json!({ "Evaluation": types::evaluation::Evaluation::from(&**row) })),
             Self::Deployment { kind, row } => (kind, json!({ "Deployment": types::deployment::Deployment::from(&**row) })),

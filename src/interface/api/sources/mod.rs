@@ -72,7 +72,8 @@ pub async fn delete(call: Call) -> HandlerResult {
 }
 
 pub async fn sync(call: Call) -> HandlerResult {
-    let options = SyncOptions { force: call.query.flag("force", false)?, start_empty: call.query.flag("start_empty", false)? };
+    let options =
+        SyncOptions { force: call.query.flag("force", false)?, start_empty: call.query.flag("start_empty", false)?, redeploys: true };
     let capability = if options.force || options.start_empty { Capability::SourceWrite } else { Capability::SourceSync };
     let check = || match find(&call, &call.api.server.store().load(), capability)? {
         source if source.is_paused => {

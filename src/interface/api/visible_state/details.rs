@@ -8,8 +8,10 @@ use serde_json::Value;
 use super::VisibleState;
 use crate::jobs;
 use pannier_model::fit::Usage;
+use pannier_model::verdict::Verdict;
 use pannier_model::{Allocation, Job, Node};
 use pannier_state::FoundInstance;
+use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation as api;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job::{JobCondition, JobListStub, JobSummary};
@@ -74,6 +76,10 @@ impl VisibleState {
         })
     }
 
+    pub fn verdict(&self, row: &Allocation) -> Verdict {
+        self.state.health_of(row, Timestamp::now()).verdict
+    }
+
     pub(crate) fn allocation_stub(&self, row: &Allocation, fields: crate::allocations::convert::StubFields) -> AllocationListStub {
         let mut stub = crate::allocations::convert::stub_in(&self.state, row, fields);
         self.remove_hidden_allocations(&mut stub.preempted_allocations);
@@ -84,7 +90,7 @@ impl VisibleState {
     pub(crate) fn allocation_in_full(&self, row: &Allocation, with_job: bool) -> api::Allocation {
         let with_job = with_job && self.reads_allocation(row);
         let job = self.state.specification(&row.job).map(|job| if with_job { self.specification(job) } else { Cow::Borrowed(&**job) });
-        let mut full = crate::allocations::convert::full(row, job.as_deref(), with_job);
+        let mut full = crate::allocations::convert::full(row, job.as_deref(), with_job, Some(&self.verdict(row)));
         self.remove_hidden_allocations(&mut full.preempted_allocations);
         full.drain_warning = crate::allocations::convert::drain_warning(&self.state, row);
         full

@@ -139,8 +139,17 @@ impl StatusArgs {
         facts.add("Node Name", &allocation.node_name);
         facts.add("Job ID", &allocation.job_id);
         facts.add("Job Version", version);
-        facts.add("Client Status", Cell::status(&allocation.client_status));
+        facts.add("Client Status", Cell::status(allocation.shown_status()).with_text(allocation.client_status.as_str()));
         facts.add_some("Condition", allocation.condition.as_deref().unwrap_or_default());
+        match &allocation.health {
+            Some(health) if !health.message.is_empty() => {
+                facts.add("Health", Cell::status(&health.status).with_text(&format!("{}: {}", health.status, health.message)));
+            }
+            Some(health) if allocation.condition.is_none() => {
+                facts.add("Health", Cell::status(&health.status));
+            }
+            _ => {}
+        }
         facts.add("Client Description", &allocation.client_description);
         facts.add("Desired Status", allocation.desired_status.as_str());
         facts.add("Desired Description", &allocation.desired_description);
@@ -165,7 +174,8 @@ impl StatusArgs {
 
     fn task(&self, state: &TaskState, given: &AllocatedTaskResources, used: Option<&ResourceUsage>, disk_mb: i64, style: Style) -> String {
         let mut facts = Pairs::default();
-        facts.add("State", Cell::status(&state.state));
+        // A task also runs between two crashes, so only the allocation's status is green.
+        facts.add("State", state.state.as_str());
         facts.add("Failed", state.failed);
         facts.add(
             "CPU",

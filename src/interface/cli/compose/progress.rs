@@ -96,7 +96,7 @@ struct Entry {
     absence: Option<Absence>,
     /// The services that it depends on.
     dependencies: Vec<String>,
-    /// Whether a running deployment still waits for its health.
+    /// Whether its verdict is "failed", or a running deployment still waits for its health.
     is_unconfirmed: bool,
 }
 
@@ -369,7 +369,8 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal, states: &S
             for (row, state) in containers.remove(service).unwrap_or_default() {
                 let state = state.in_group(group);
                 let is_confirmed = row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
-                snapshot.entries.push(entry(container_name(&row), Some((row, state)), None, is_deploying && !is_step && !is_confirmed));
+                let is_unconfirmed = !is_step && (row.is_failing() || (is_deploying && !is_confirmed));
+                snapshot.entries.push(entry(container_name(&row), Some((row, state)), None, is_unconfirmed));
                 found += 1;
             }
             let wanted = if job.r#type == JobType::System { 1 } else { group["Count"].as_u64().unwrap_or(1) };

@@ -87,7 +87,7 @@ struct Change<'a> {
     awaited: BTreeMap<String, Need>,
     variables: StoredVariables,
     jobs: Vec<SubmittedJob>,
-    /// Unchanged jobs whose failed steps run again. They have no other version to go back to.
+    /// Unchanged jobs whose failed steps or deployments run again. They have no other version to go back to.
     retried: Vec<String>,
 }
 
@@ -98,13 +98,24 @@ impl Change<'_> {
         for mut request in requests.into_iter().rev() {
             self.variables.mark(&mut request.job);
             let mut submitted = self.register(request).await?;
-            if let Some(again) = self.retry_failed_steps(&submitted).await? {
+            if self.is_redeployed(&submitted)? {
+                note("Starting again what has failed.");
+                self.retried.push(submitted.job.id.clone());
+            } else if let Some(again) = self.retry_failed_steps(&submitted).await? {
                 self.retried.push(again.job.id.clone());
                 submitted = again;
             }
             self.jobs.insert(0, SubmittedJob { awaited: Some(self.awaited.clone()), ..submitted });
         }
         Ok(())
+    }
+
+    /// Whether the servers have made a new version of an unchanged job, as they do after a failed deployment.
+    fn is_redeployed(&self, SubmittedJob { job, .. }: &SubmittedJob) -> anyhow::Result<bool> {
+        let Some(former) = self.before.job(&job.id).filter(|former| !former.stop && former.version != job.version) else {
+            return Ok(false);
+        };
+        Ok(deployed::model(former.json())?.same_specification(&deployed::model(job.json())?))
     }
 
     fn submitted(&self) -> DeployedProject {

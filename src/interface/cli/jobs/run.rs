@@ -179,6 +179,7 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
     // An older agent does not report a condition.
     let summary = session.client.job_summary(id).await?;
     let condition = summary.condition.unwrap_or_default();
+    // Servers before 0.17 do not repeat a failed deployment.
     if let Some(failure) = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Deployment) {
         let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop {id}"));
         let advice = format!("To try again, change the job, or run `{back}` and then submit it again");

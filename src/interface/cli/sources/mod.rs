@@ -117,7 +117,7 @@ impl SourceCommand {
         match self {
             Self::Create(args) | Self::Update(args) => return args.run(is_update).await,
             Self::Sync(SyncArgs { force, start_empty, source }) => {
-                return source.sync(&source.connection.open()?, SyncOptions { force, start_empty }).await;
+                return source.sync(&source.connection.open()?, SyncOptions { force, start_empty, ..SyncOptions::default() }).await;
             }
             Self::List(args) => {
                 let session = args.connection.open()?;

@@ -142,7 +142,9 @@ impl Facts<'_> {
         let is_new = record.digest != Some(digest);
         let is_revert = |actor: &Actor| actor.kind == ActorKind::AutoRevert || actor.is_revert;
         let is_reverted = record.state == SourceJobState::Reverted || self.newer_version(&key, &record, &is_revert).is_some();
+        let has_failed = self.state.job(&key).is_some_and(|job| self.state.failed_deployment_of(job).is_some());
         let state = match step.action {
+            _ if !differs(step) && has_failed && self.options.redeploys => SourceJobState::Pending,
             _ if !differs(step) => SourceJobState::Synced,
             _ if is_new => SourceJobState::Pending,
             Action::Create if record.runs_once => SourceJobState::Synced,
@@ -249,7 +251,7 @@ pub(super) fn awaited_successor<'a>(state: &'a State, status: &SourceStatus, old
         // It may need the ports or the room of the old job.
         let lacks_place = condition.problems.iter().any(|problem| problem.kind == ProblemKind::Unplaced);
         let is_unwell = matches!(condition.health, JobHealth::Starting | JobHealth::Unhealthy | JobHealth::Restarting | JobHealth::Failed);
-        !lacks_place && (is_unwell || handover::is_unscheduled(state, job))
+        !lacks_place && (is_unwell || handover::is_unproven(state, job, now))
     };
     let ids = status.jobs.iter().filter(|(_, other)| other.state != SourceJobState::Orphaned).map(|(id, _)| id);
     let mut jobs = ids.filter_map(|id| state.job(&JobKey::new(old.key.namespace.clone(), id.clone()))).map(|job| &**job);

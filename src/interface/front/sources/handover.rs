@@ -2,6 +2,7 @@
 
 use pannier_gitops::plan::Step;
 use pannier_model::job_report::JobHealth;
+use pannier_model::verdict::Verdict;
 use pannier_model::{Job, JobKey, JobType, TaskGroup};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -16,9 +17,11 @@ pub(super) fn may_overlap(state: &State, old: &Job) -> bool {
     is_alive && !old.job_type.is_batch() && !old.groups.iter().any(has_data)
 }
 
-/// A system job wants no instance until it is scheduled, so its condition shows no fault.
-pub(super) fn is_unscheduled(state: &State, job: &Job) -> bool {
-    job.job_type == JobType::System && state.allocations_of_job(&job.key).all(|row| row.is_terminal())
+/// Whether the job has yet to prove its health. A system job has no instance until it is scheduled.
+pub(super) fn is_unproven(state: &State, job: &Job, now: Timestamp) -> bool {
+    let live = || state.allocations_of_job(&job.key).filter(|row| !row.is_terminal());
+    let is_unscheduled = job.job_type == JobType::System && live().next().is_none();
+    is_unscheduled || live().any(|row| matches!(state.health_of(row, now).verdict, Verdict::Starting | Verdict::Failed(_)))
 }
 
 /// Whether the job of `step` starts with parked routes. One that serves other routes already would lose them.
@@ -37,7 +40,7 @@ pub(super) fn is_ready(state: &State, job: &Job, now: Timestamp) -> bool {
         JobHealth::Running | JobHealth::Asleep => {
             let is_deploying = state.latest_deployment(&job.key).is_some_and(|deployment| deployment.status.is_active());
             !is_deploying
-                && !is_unscheduled(state, job)
+                && !is_unproven(state, job, now)
                 && state.allocations_of_job(&job.key).all(|row| row.is_terminal() || row.job == job.reference())
         }
         _ => false,

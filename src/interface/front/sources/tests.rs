@@ -84,7 +84,7 @@ impl World {
         let steps: Vec<Step> = files.iter().map(|file| self.step(*file)).collect();
         let planned: Vec<Planned<'_>> = steps.iter().zip(files).map(|(step, file)| (step, [file.1; 32])).collect();
         let (state, source, principal) = (&self.state, &self.source, &self.principal);
-        let options = SyncOptions { force: self.force, start_empty: false };
+        let options = SyncOptions { force: self.force, ..SyncOptions::default() };
         let facts = Facts { state, source, principal, commit: &commit, skipped: &self.skipped, options };
         let mut decision = match facts.decide(&planned) {
             Ok(decision) => decision,
@@ -293,7 +293,7 @@ fn a_running_job_is_not_pruned_for_one_that_cannot_be_placed_and_a_swap_is_never
     let decide = |world: &World, steps: &[(Step, u8)], force: bool| {
         let planned: Vec<Planned<'_>> = steps.iter().map(|(step, digest)| (step, [*digest; 32])).collect();
         let (state, source, principal) = (&world.state, &world.source, &world.principal);
-        let options = SyncOptions { force, start_empty: false };
+        let options = SyncOptions { force, ..SyncOptions::default() };
         let outcome = Facts { state, source, principal, commit: &"".into(), skipped: &[], options }.decide(&planned);
         outcome.err().map(|failure| failure.message).unwrap_or_default()
     };

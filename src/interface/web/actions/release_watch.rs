@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use pannier_model::verdict::{Failure, Verdict};
 use pannier_model::{DeploymentStatus, EvalStatus, JobKey, Text};
 use pannier_state::condition::{JobProblem, ProblemKind};
 use pannier_state::{State, Store};
@@ -68,24 +69,31 @@ impl Watched {
         if !is_latest || job.stop {
             return Progress::Well;
         }
-        let mut problems = state.condition(job, Timestamp::now()).problems;
+        let now = Timestamp::now();
+        let mut problems = state.condition(job, now).problems;
         problems.retain(|problem| {
             let row = problem.example.as_ref().and_then(|example| state.allocation(example.allocation));
             self.services.contains(&problem.group) && row.is_some_and(|row| row.job.modify_index == index)
         });
-        if let Some(problem) = problems.iter().find(|problem| is_final(problem)) {
+        if let Some(problem) = problems.iter().find(|problem| is_final(state, problem, now)) {
             return Progress::Failed(format!("the service {} has failed: {}", problem.group, problem.cause));
         }
         let is_scheduling = state.evaluations_of_job(&self.key).any(|row| row.status == EvalStatus::Pending && row.wait_until.is_none());
         let is_deploying = deployment.is_some_and(|row| row.status.is_active());
-        if is_scheduling || is_deploying || !problems.is_empty() { Progress::Open } else { Progress::Well }
+        let mut watched =
+            state.allocations_of_job(&self.key).filter(|row| row.job.modify_index == index && self.services.contains(&row.group));
+        let is_starting = watched.any(|row| state.health_of(row, now).verdict == Verdict::Starting);
+        if is_scheduling || is_deploying || is_starting || !problems.is_empty() { Progress::Open } else { Progress::Well }
     }
 }
 
-fn is_final(problem: &JobProblem) -> bool {
-    match problem.kind {
-        ProblemKind::Failed | ProblemKind::Unhealthy => true,
-        ProblemKind::Restarting => problem.example.as_ref().is_some_and(|example| example.restarts >= MAX_RESTARTS),
-        _ => false,
+/// Whether the problem is a reason to go back. A silent node says nothing about the new values.
+fn is_final(state: &State, problem: &JobProblem, now: Timestamp) -> bool {
+    let Some(example) = &problem.example else { return false };
+    let Some(row) = state.allocation(example.allocation) else { return false };
+    match state.health_of(row, now).verdict {
+        Verdict::Starting | Verdict::Failed(Failure::NodeUnreachable) => false,
+        _ if problem.kind == ProblemKind::Restarting => example.restarts >= MAX_RESTARTS,
+        _ => matches!(problem.kind, ProblemKind::Failed | ProblemKind::Unhealthy),
     }
 }

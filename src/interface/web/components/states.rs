@@ -3,6 +3,8 @@
 use maud::{Markup, html};
 
 use super::{future_time, time};
+use pannier_api::VisibleState;
+use pannier_model::verdict::Failure;
 use pannier_model::{AllocClientStatus, Allocation, TaskRunState, TaskState};
 use pannier_state::condition;
 use pannier_util::clock::Timestamp;
@@ -26,7 +28,8 @@ impl Severity {
             "running" | "ready" | "successful" | "passing" | "stable" | "ok" | "valid" | "healthy" | "saved" | "alive" | "synced" => {
                 Self::Good
             }
-            "failed" | "lost" | "down" | "restarting" | "unplaced" | "disconnected" | "critical" | "denied" | "unavailable" => Self::Bad,
+            "failed" | "lost" | "down" | "restarting" | "unplaced" | "disconnected" | "critical" | "denied" | "unavailable"
+            | "unreachable" => Self::Bad,
             "starting" | "deploying" | "updating" | "pending" | "stopping" | "draining" | "initializing" => Self::Busy,
             "complete" | "completed" | "succeeded" | "skipped" | "asleep" | "stopped" | "template" | "scheduled" | "replaced"
             | "cancelled" | "dead" | "deleted" => Self::Over,
@@ -61,21 +64,21 @@ pub fn state(word: &str) -> Markup {
 }
 
 /// The state of an instance, as in the condition of its job.
-pub fn instance_state(row: &Allocation) -> &'static str {
+pub fn instance_state(view: &VisibleState, row: &Allocation) -> &'static str {
     match row.client_status {
         AllocClientStatus::Complete if row.is_server_terminal() => "stopped",
         AllocClientStatus::Complete => "completed",
-        _ => condition::of_instance(row, Timestamp::now()),
+        _ => condition::of_instance(row, view.verdict(row).failure(), Timestamp::now()),
     }
 }
 
 /// The state with the number of restarts, and the time of the last or next one.
-pub fn instance(row: &Allocation) -> Markup {
+pub fn instance(view: &VisibleState, row: &Allocation) -> Markup {
     let restarts: u32 = row.task_states.iter().map(|(_, task)| task.restarts).sum();
     let last = row.task_states.iter().filter_map(|(_, task)| task.last_restart).max();
     let next = row.task_states.iter().filter_map(|(_, task)| condition::next_start(task)).min();
     html! {
-        (state(instance_state(row)))
+        (state(instance_state(view, row)))
         @if restarts > 0 && !row.is_terminal() {
             span class="quiet" {
                 ", restarted " (restarts) @if restarts == 1 { " time" } @else { " times" }
@@ -87,9 +90,11 @@ pub fn instance(row: &Allocation) -> Markup {
 }
 
 /// The state of a task, as in the condition of its job.
-pub fn task_state(row: &Allocation, task: &TaskState) -> &'static str {
+pub fn task_state(view: &VisibleState, row: &Allocation, name: &str, task: &TaskState) -> &'static str {
+    let verdict = view.verdict(row);
     match task.state {
-        _ if !row.is_terminal() && condition::is_restarting(row, task, Timestamp::now()) => "restarting",
+        TaskRunState::Running if matches!(verdict.failure(), Some(Failure::NodeUnreachable)) => "unreachable",
+        _ if !row.is_terminal() && condition::is_restarting(row, name, verdict.failure(), Timestamp::now()) => "restarting",
         TaskRunState::Dead if task.failed => "failed",
         TaskRunState::Dead if row.is_server_terminal() || row.client_status == AllocClientStatus::Failed => "stopped",
         TaskRunState::Dead => "completed",

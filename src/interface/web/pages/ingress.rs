@@ -7,6 +7,7 @@ use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
+use pannier_model::verdict::Verdict;
 use pannier_model::{Job, JobKey};
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
@@ -100,6 +101,16 @@ fn maintenance(context: &PageContext, route: &IngressRoute, back: &str) -> Marku
     )
 }
 
+/// An instance that fails its checks still gets requests while no other one is ready.
+fn health(state: &VisibleState, route: &IngressRoute) -> Markup {
+    let total = route.instances.len();
+    let allocations = route.instances.iter().filter_map(|instance| state.allocation(instance.alloc_id.parse().ok()?));
+    match allocations.filter(|row| matches!(state.verdict(row), Verdict::Failed(_))).count() {
+        0 => components::Severity::Good.label(&format!("{total} healthy")),
+        failing => components::Severity::Attention.label(&format!("{} of {total} healthy", total - failing)),
+    }
+}
+
 fn row(context: &PageContext, route: &IngressRoute) -> Markup {
     html! {
         tr {
@@ -110,7 +121,7 @@ fn row(context: &PageContext, route: &IngressRoute) -> Markup {
                 @if route.is_of_api() { "the agents" }
                 @else if route.maintenance { (components::Severity::Attention.label("maintenance")) " " }
                 @else if route.instances.is_empty() { (components::state(if route.asleep { "asleep" } else { "none" })) }
-                @else { (components::Severity::Good.label(&format!("{} healthy", route.instances.len()))) " " }
+                @else { (health(&context.state, route)) " " }
                 @for instance in route.instances.iter().take(MAX_SHOWN) {
                     @if let Ok(id) = instance.alloc_id.parse() { span class="chip" { (components::allocation(id)) } }
                     @if instance.canary { " " span class="tag" { "canary" } }

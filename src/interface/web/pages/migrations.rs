@@ -23,11 +23,11 @@ pub fn render(state: &VisibleState, node: &Node) -> Markup {
         @for row in left.iter().take(MAX_SHOWN) {
             tr {
                 td { (components::job_name(&row.job.key)) span class="quiet" { " " (row.group) "[" (row.index) "]" } }
-                td class="wide" { (components::allocation(row.id)) " " (components::instance(row)) }
+                td class="wide" { (components::allocation(row.id)) " " (components::instance(state, row)) }
                 @match successor(state, row) {
                     Some(next) => {
                         td { a href={ "/ui/clients/" (next.node_id) } { (next.node_name) } }
-                        td { (components::allocation(next.id)) " " (components::instance(next)) }
+                        td { (components::allocation(next.id)) " " (components::instance(state, next)) }
                     }
                     None => { td { "not placed yet" } td {} }
                 }

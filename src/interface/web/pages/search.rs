@@ -29,7 +29,7 @@ pub fn render(context: &PageContext) -> Markup {
         html! { td { (nodes::name(node)) } td { (nodes::status(node)) } }
     });
     let mut instances = state.allocations().take_while(|_| may_be_id).filter(|row| has_id(&row.id)).map(|row| {
-        html! { td { (components::allocation(row.id)) " " (components::job(&row.job.key)) } td { (components::state(components::instance_state(row))) } }
+        html! { td { (components::allocation(row.id)) " " (components::job(&row.job.key)) } td { (components::state(components::instance_state(state, row))) } }
     });
     let mut volumes = state.volumes().filter(|volume| is_named(&volume.name) || has_id(&volume.id)).map(|volume| {
         html! { td { a class="name" href={ (volumes::ADDRESS) "/" (volume.id) } { (volume.name) } } td class="quiet" { (volume.namespace) } }

@@ -103,7 +103,7 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
                             tr {
                                 td class="wraps" { b { (user.name) } }
                                 td { @if let Ok(id) = user.id.parse() { (components::allocation(id)) } }
-                                td { (components::state(user.client_status.as_str())) }
+                                td { (components::state(user.shown_status())) }
                             }
                         }
                     }))

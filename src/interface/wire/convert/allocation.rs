@@ -1,6 +1,17 @@
 //! The API's form of the parts of an allocation.
 
-use crate::types::allocation::{AllocationDeploymentStatus, DesiredTransition};
+use crate::types::allocation::{AllocationDeploymentStatus, AllocationHealth, DesiredTransition};
+use pannier_model::verdict::Verdict;
+
+impl From<&Verdict> for AllocationHealth {
+    fn from(verdict: &Verdict) -> Self {
+        let status = verdict.name().to_owned();
+        match verdict.failure() {
+            Some(failure) => Self { status, reason: failure.code().to_owned(), message: failure.to_string() },
+            None => Self { status, ..Self::default() },
+        }
+    }
+}
 
 impl From<&pannier_model::allocation::DesiredTransition> for DesiredTransition {
     fn from(transition: &pannier_model::allocation::DesiredTransition) -> Self {

@@ -41,9 +41,12 @@ pub struct AllocationListStub {
     pub desired_description: String,
     /// `pending`, `running`, `complete`, `failed`, `lost` or `unknown`.
     pub client_status: ClientStatus,
-    /// `restarting`, `unhealthy` or `stopping`. Absent if `ClientStatus` says everything. Nomad has no such field.
+    /// Such as `restarting`, `unhealthy`, `unreachable` or `stopping`. Absent if `ClientStatus` says everything (pannier's own).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
+    /// Absent in events, and before version 0.17 (pannier's own).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<AllocationHealth>,
     #[serde(deserialize_with = "null_as_default")]
     pub client_description: String,
     pub desired_transition: DesiredTransition,
@@ -67,6 +70,11 @@ pub struct AllocationListStub {
 }
 
 impl AllocationListStub {
+    /// Whether its verdict is "failed". Servers before 0.17 send no verdict.
+    pub fn is_failing(&self) -> bool {
+        self.health.as_ref().is_some_and(|health| !health.reason.is_empty())
+    }
+
     /// The status to show to people.
     pub fn shown_status(&self) -> &str {
         self.condition.as_deref().unwrap_or(self.client_status.as_str())
@@ -107,9 +115,12 @@ pub struct Allocation {
     pub desired_description: String,
     pub desired_transition: DesiredTransition,
     pub client_status: ClientStatus,
-    /// `restarting`, `unhealthy` or `stopping`. Absent if `ClientStatus` says everything. Nomad has no such field.
+    /// Such as `restarting`, `unhealthy`, `unreachable` or `stopping`. Absent if `ClientStatus` says everything (pannier's own).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
+    /// Absent in events, and before version 0.17 (pannier's own).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<AllocationHealth>,
     #[serde(deserialize_with = "null_as_default")]
     pub client_description: String,
     #[serde(deserialize_with = "null_as_default")]
@@ -153,6 +164,21 @@ impl Allocation {
     pub fn shown_status(&self) -> &str {
         self.condition.as_deref().unwrap_or(self.client_status.as_str())
     }
+}
+
+/// The verdict on an allocation. It also changes with time and with the node, which does not end a blocking query.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AllocationHealth {
+    /// `starting`, `healthy`, `failed` or `stopped`.
+    pub status: String,
+    /// Only with `failed`: `node-unreachable`, `ended`, `crashed`, `paused`, `check-fails`, `overdue` or `rejected`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The reason in words.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
 }
 
 /// What an operator asked to happen to an allocation.

@@ -14,7 +14,7 @@ use crate::task_runner::launch::{LaunchRequest, TaskFacts, facts_of_running};
 use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
 use pannier_model::readiness::Readiness;
 use pannier_model::service::Service;
-use pannier_model::{Node, Task, TaskGroup, Text};
+use pannier_model::{Node, Task, TaskGroup, TaskRunState, Text};
 use pannier_rpc::node_data::CatalogueEntry;
 use pannier_runtime::driver::EventSink;
 
@@ -103,6 +103,15 @@ impl AllocRunner {
             let draining = self.tasks.slots.iter().filter(|(_, slot)| slot.machine.is_draining());
             unready_tasks.extend(draining.map(|(name, _)| (name.clone(), ServiceStatus::Pending)));
         }
+        let are_running_tasks_ready = unready_tasks.is_empty();
+        // A task that waits for its restart has no checks that could fail. Listing a sidecar would take the traffic from its group.
+        for task in group.tasks.iter().filter(|task| task.is_main()) {
+            let Some(slot) = self.tasks.slots.get(&task.name) else { continue };
+            let state = slot.machine.state();
+            if state.state == TaskRunState::Pending && state.restarts > 0 && !state.is_stopped() {
+                unready_tasks.push((task.name.clone(), ServiceStatus::Pending));
+            }
+        }
         let slots = self.tasks.slots.iter();
         let digests = slots.filter_map(|(name, slot)| Some((name.clone(), slot.digest.clone()?))).collect();
         if !has_services && networks.is_empty() {
@@ -117,7 +126,7 @@ impl AllocRunner {
             ServiceInstance {
                 status,
                 is_tolerated: !is_passing && self.checks.is_tolerated(&instance.task, index),
-                keeps_traffic: !(is_passing && unready_tasks.is_empty()) && self.checks.was_ready(&instance.task, index),
+                keeps_traffic: !(is_passing && are_running_tasks_ready) && self.checks.was_ready(&instance.task, index),
                 ..instance
             }
         });

@@ -21,7 +21,7 @@ pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
         crate::pages::allocations::details::checks(context, row)
     );
     let content = html! {
-        (components::title(&row.name(), &components::instance(row), &actions(context, row)))
+        (components::title(&row.name(), &components::instance(&context.state, row), &actions(context, row)))
         (facts(context, row, group))
         nav class="tabs" aria-label="Sections" {
             a href={ "/ui/allocations/" (row.id) } aria-current="true" { "Summary" }
@@ -76,7 +76,7 @@ fn task(context: &PageContext, row: &Allocation, group: Option<&TaskGroup>, name
     html! {
         section {
             div class="head row" {
-                h2 { "Task " (name) } " " (components::state(components::task_state(row, state))) " "
+                h2 { "Task " (name) } " " (components::state(components::task_state(&context.state, row, name, state))) " "
                 @if state.restarts > 0 { small { "restarted " (components::count(state.restarts as usize, "time")) } }
                 @if let Some(task) = group.and_then(|group| group.task(name)) { p class="end" { (crate::pages::jobs::facts::image(crate::pages::jobs::facts::program(task))) } }
             }

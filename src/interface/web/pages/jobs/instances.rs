@@ -27,7 +27,8 @@ pub fn render(context: &PageContext, job: &Job, history: &History, search: &Sear
     let (mut earlier, mut rows): (Vec<&Arc<Allocation>>, Vec<_>) = all.partition(|row| is_earlier(row));
     let address = components::job_address(&job.key);
     let order = Order::new(&address, &[("range", &search.range)], &search.sort);
-    let arrange = |order: &Order<'_>, rows: &mut [&Arc<Allocation>]| order.arrange(rows, |column, one, other| compare(column, one, other));
+    let arrange =
+        |order: &Order<'_>, rows: &mut [&Arc<Allocation>]| order.arrange(rows, |column, one, other| compare(context, column, one, other));
     arrange(&Order::new("", &[], "instance"), &mut rows);
     arrange(&order, &mut rows);
     arrange(&Order::new("", &[], "-placed"), &mut earlier);
@@ -67,8 +68,11 @@ pub fn render(context: &PageContext, job: &Job, history: &History, search: &Sear
     components::section("Instances", if rows.is_empty() { "" } else { "used / reserved" }, &html! {}, &content)
 }
 
-fn compare(column: &str, one: &Allocation, other: &Allocation) -> Ordering {
-    let state = |row: &Allocation| (Severity::of(components::instance_state(row)), components::instance_state(row));
+fn compare(context: &PageContext, column: &str, one: &Allocation, other: &Allocation) -> Ordering {
+    let state = |row: &Allocation| {
+        let word = components::instance_state(&context.state, row);
+        (Severity::of(word), word)
+    };
     match column {
         "instance" => (&one.group, one.index, one.create_index).cmp(&(&other.group, other.index, other.create_index)),
         "state" => state(one).cmp(&state(other)),
@@ -90,7 +94,7 @@ fn render_row(context: &PageContext, job: &Job, row: &Allocation, history: Optio
     html! {
         tr id=(id) {
             td class="wraps" { a class="name" href={ "/ui/allocations/" (id) } { (row.group) "[" (row.index) "]" } " " code class="quiet wide" { (row.id.short()) } }
-            td class="wraps" { (components::instance(row)) }
+            td class="wraps" { (components::instance(&context.state, row)) }
             td class="wide" {
                 span class=[(row.job.version != job.version).then_some("quiet")] { "v" (row.job.version) }
                 @if row.is_canary() { " " span class="tag" { "canary" } }

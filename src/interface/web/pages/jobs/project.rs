@@ -14,7 +14,8 @@ use crate::pages::{ingress, project_variables};
 use crate::{Search, layout, terminal};
 use pannier_auth::{Capability, Resource};
 use pannier_compose::Project;
-use pannier_model::{AllocClientStatus, Allocation, Job, NodeStatus, TaskGroup};
+use pannier_model::verdict::{Failure, Verdict};
+use pannier_model::{AllocClientStatus, Allocation, Job, TaskGroup};
 use pannier_util::shell::quoted;
 use pannier_wire::types::history::{HistoryRequest, Metric};
 use pannier_wire::types::job::JobCondition;
@@ -104,10 +105,7 @@ fn service(
             (action("scale-job", "Scale…", "Changes the number of containers until the next `up`.", command, &group.name, Some(count), Capability::ScaleJob))
         }
     };
-    let is_unreachable = |row: &Allocation| {
-        let is_away = |status: NodeStatus| matches!(status, NodeStatus::Down | NodeStatus::Disconnected);
-        row.client_status == AllocClientStatus::Unknown || context.state.node(row.node_id).is_some_and(|node| is_away(node.status))
-    };
+    let is_unreachable = |row: &Allocation| context.state.verdict(row) == Verdict::Failed(Failure::NodeUnreachable);
     let unplaced = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Unplaced && *problem.group == *group.name);
     let containers = html! {
         p class="pad" {
@@ -115,7 +113,7 @@ fn service(
             @for row in &rows {
                 span class="container" {
                     (components::allocation(row.id)) " "
-                    @if is_unreachable(row) { (Severity::Bad.label("node down or unreachable")) } @else { (components::instance(row)) }
+                    @if is_unreachable(row) { (Severity::Bad.label("node down or unreachable")) } @else { (components::instance(&context.state, row)) }
                     span class="quiet" { " on " (row.node_name) }
                 } " "
             }

@@ -31,7 +31,7 @@ pub fn instances(context: &PageContext, node: &Node, history: &History, address:
             @let measured = history.series.iter().find(|series| series.alloc_id == id);
             tr id=(id) {
                 td { (components::job_name(&row.job.key)) span class="quiet" { " " (row.group) "[" (row.index) "]" } }
-                td { (components::state(components::instance_state(row))) }
+                td { (components::state(components::instance_state(&context.state, row))) }
                 td class="extra" { (load(crate::pages::nodes::resources::newest(measured, Metric::Cpu), row.requested.cpu.0)) }
                 td class="wide" { (load(crate::pages::nodes::resources::newest(measured, Metric::Memory).map(|bytes| bytes >> 20), row.requested.memory.0)) }
                 td class="wide number" { (components::time(row.create_time)) }
