@@ -65,6 +65,7 @@ mod quotas;
 mod releases;
 mod renames;
 mod repeated_requests;
+mod restarts;
 mod reverts;
 mod rounds;
 mod route_tags;

@@ -30,6 +30,7 @@ mod operator;
 mod program;
 mod quotas;
 mod request;
+mod restarts;
 mod root;
 mod services;
 mod sources;

@@ -14,14 +14,10 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::failing_jobs::FailingJobs;
-use crate::restarts::Restart;
 use pannier_api::{MISSING_CAPABILITY_HEADER, Remote, VisibleState};
 use pannier_auth::Principal;
-use pannier_model::JobKey;
 use pannier_state::Store;
-use pannier_util::clock::Timestamp;
 use pannier_util::query_string;
-use pannier_util::sync::lock;
 
 /// Handles a request to the HTTP API, including the check of permissions.
 pub type ApiHandler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
@@ -39,8 +35,6 @@ pub struct Site {
     pub staleness: Staleness,
     /// The key for [`PageContext::form_proof`]. It is the same on all servers.
     pub form_key: [u8; 32],
-    /// Restarts of jobs that this agent carries out.
-    pub restarts: Mutex<BTreeMap<JobKey, Restart>>,
     /// The nodes that these pages prepare for a maintenance.
     pub(crate) preparations: Mutex<BTreeMap<pannier_model::NodeId, crate::node_maintenance::Preparation>>,
     pub(crate) failing_jobs: FailingJobs,
@@ -48,15 +42,7 @@ pub struct Site {
 
 impl Site {
     pub fn new(store: Arc<Store>, api: ApiHandler, staleness: Staleness, form_key: [u8; 32]) -> Arc<Self> {
-        Arc::new(Self {
-            store,
-            api,
-            staleness,
-            form_key,
-            restarts: Mutex::default(),
-            preparations: Mutex::default(),
-            failing_jobs: FailingJobs::default(),
-        })
+        Arc::new(Self { store, api, staleness, form_key, preparations: Mutex::default(), failing_jobs: FailingJobs::default() })
     }
 }
 
@@ -232,11 +218,5 @@ impl PageContext {
         let token = self.viewer.token.as_deref().unwrap_or(if self.viewer.has_anonymous_policy() { "anonymous" } else { "" });
         let digest = Sha256::new().chain_update(self.site.form_key).chain_update(token).finalize();
         hex::encode(&digest[..16])
-    }
-
-    /// The restart of a job that is in progress, or has just ended.
-    pub fn restart_of(&self, key: &JobKey) -> Option<Restart> {
-        let restarts = lock(&self.site.restarts);
-        restarts.get(key).filter(|restart| restart.is_shown(Timestamp::now())).cloned()
     }
 }

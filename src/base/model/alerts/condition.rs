@@ -67,6 +67,7 @@ kinds! {
     HostMaintenance "host-maintenance" 5,
     ApprovalNeeded "approval-needed" 6,
     DataUnprotected "data-unprotected" 6,
+    RestartHalted "restart-halted" 5,
 }
 
 impl ConditionKind {
@@ -78,6 +79,7 @@ impl ConditionKind {
             Self::LogDeliveryFailing => 13,
             Self::StandbyFailing | Self::VolumeFailedOver | Self::AddressFailing | Self::HostMaintenance => 14,
             Self::ApprovalNeeded | Self::DataUnprotected => 15,
+            Self::RestartHalted => 17,
             _ => 10,
         }
     }

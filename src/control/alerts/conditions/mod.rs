@@ -9,6 +9,7 @@ mod machines;
 mod maintenance;
 mod memory;
 mod releases;
+mod restarts;
 mod routes;
 mod standbys;
 mod volume_copies;
@@ -70,6 +71,7 @@ impl Conditions {
         routes::add(&mut found, state, observations, now);
         releases::add_approvals(&mut found, state);
         releases::add_upgrades(&mut found, state);
+        restarts::add(&mut found, state);
         jobs::add_missed_runs(&mut found, state, now);
         jobs::add_images(&mut found, state, now);
         data::add_backups(&mut found, state);

@@ -15,6 +15,7 @@ pub(crate) mod privileges;
 pub mod read;
 pub mod register;
 mod releases;
+pub mod restart;
 pub mod results;
 pub(crate) mod routes;
 pub mod scale;

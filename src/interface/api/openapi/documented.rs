@@ -38,6 +38,7 @@ pub use pannier_wire::types::operator::*;
 pub use pannier_wire::types::program::AgentProgram;
 pub use pannier_wire::types::quota::QuotaUsage;
 pub use pannier_wire::types::rebalance::{Rebalance, RebalanceRequest};
+pub use pannier_wire::types::restart::{JobRestart, JobRestartRequest};
 pub use pannier_wire::types::restore_plan::RestorePlan;
 pub use pannier_wire::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 pub use pannier_wire::types::search::{SearchRequest, SearchResponse};

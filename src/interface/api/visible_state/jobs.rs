@@ -8,9 +8,11 @@ use std::sync::Arc;
 use super::VisibleState;
 use pannier_auth::{Capability, Principal, Resource};
 use pannier_model::job_result::JobResult;
+use pannier_model::restart::{Cause, Restart};
 use pannier_model::scaling::ScalingEvents;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, NodeId, Text};
 use pannier_state::{FoundInstance, KeyRange, Submission};
+use pannier_wire::types::restart::JobRestart;
 
 impl VisibleState {
     fn lists_job(&self, key: &JobKey) -> bool {
@@ -46,6 +48,15 @@ impl VisibleState {
     /// A job for which the principal has `capability`.
     pub fn job_for(&self, capability: Capability, key: &JobKey) -> Option<&Arc<Job>> {
         self.state.job(key).filter(|_| self.allows(capability, Resource::Job(key)))
+    }
+
+    /// The latest restart of each cause, if the principal may read the job. The requested one comes first.
+    pub fn job_restarts(&self, key: &JobKey) -> Vec<JobRestart> {
+        if !self.reads_job(key) {
+            return Vec::new();
+        }
+        let stored = [Cause::Request, Cause::Template].into_iter().filter_map(|cause| self.state.object::<Restart>(&(key.clone(), cause)));
+        stored.map(|restart| crate::jobs::restart::to_wire(restart)).collect()
     }
 
     /// The jobs that the principal may list.

@@ -11,11 +11,14 @@ use super::control::{Selected, Selection};
 use super::deployed::{DeployedProject, container_name, is_running, items, name_of};
 use super::service_state::is_stopped;
 use crate::exit::{Exit, Outcome};
-use crate::jobs::restart::{is_serving_replica, until_healthy};
+use crate::jobs::restart::fallback::{is_serving_replica, until_healthy};
+use crate::jobs::restart::monitor::{Ending, InterruptNote, Monitor};
 use crate::output::{note, print};
 use pannier_client::Client;
 use pannier_compose::Project;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
+use pannier_wire::types::restart::{JobRestartRequest, RestartedInstance};
+use pannier_wire::types::status::RestartPhase;
 
 /// Restart containers; `up` applies changes of the file
 #[derive(Args)]
@@ -85,7 +88,13 @@ pub fn dependents(file: &Project, project: &DeployedProject, services: &[String]
 /// Restarts one container after the other, and each after those that it depends on.
 pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[AllocationListStub], timeout: Option<u32>) -> anyhow::Result<()> {
     for service in project.start_order().concat() {
-        for row in rows.iter().filter(|row| row.task_group == service) {
+        let mut due: Vec<&AllocationListStub> = rows.iter().filter(|row| row.task_group == service).collect();
+        let running: Vec<&AllocationListStub> = due.iter().copied().filter(|row| is_running(row)).collect();
+        // The leader's restart cannot replace the grace period.
+        if running.len() > 1 && timeout.is_none() && Box::pin(restart_replicas(client, &running[0].job_id, &service)).await? {
+            due.retain(|row| !is_running(row));
+        }
+        for row in due {
             let was_serving = is_running(row) && is_serving_replica(client, row, rows).await;
             if timeout.is_some() {
                 containers::control(client, row, ControlAction::Stop, timeout).await?;
@@ -98,4 +107,20 @@ pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[Alloca
         }
     }
     Ok(())
+}
+
+/// Has the leader restart the running containers of a service. Returns `false` if the servers are too old for that.
+async fn restart_replicas(client: &Client, job: &str, service: &str) -> anyhow::Result<bool> {
+    let request = JobRestartRequest { groups: vec![service.to_owned()], ..JobRestartRequest::default() };
+    let Some(restart) = client.restart_job(job, &request).await? else { return Ok(false) };
+    let interrupt_note = InterruptNote::of(&restart);
+    let mut monitor = Monitor::new(client, restart);
+    let ending = monitor.follow(|instance: &RestartedInstance| Some(format!("Restarted {service}-{}", instance.index + 1))).await;
+    interrupt_note.discard();
+    // The command also ends at a long wait, because the restart of the next service would replace this one.
+    if ending? != Ending::Complete || monitor.restart.count(&RestartPhase::Failed) > 0 {
+        let problem = monitor.explain().await;
+        bail!("{service} was not restarted completely, and no further service is restarted. {problem}");
+    }
+    Ok(true)
 }

@@ -133,6 +133,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         AddressFailing,
         SyncFailed,
         ApprovalNeeded,
+        RestartHalted,
     ]
     .map(ConditionKind::name);
     let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance, DataUnprotected].map(ConditionKind::name);

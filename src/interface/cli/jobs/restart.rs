@@ -1,32 +1,28 @@
-//! `job restart`: restarts a job's allocations in batches.
+//! `job restart`: asks the leader to restart a job's allocations, and prints the progress.
+
+pub mod fallback;
+pub mod monitor;
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use tokio::time::Instant;
 
+use self::monitor::{Ending, InterruptNote, Monitor};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
-use crate::jobs::task_errors;
-use crate::output::{note, print};
+use crate::output::{note, print_json, show};
 use crate::progress::short;
-use crate::{follow, resolve, stdin};
+use crate::{nomad, resolve, stdin};
 use pannier_client::Client;
+use pannier_model::restart::BatchSize;
 use pannier_util::go_duration;
-use pannier_wire::types::allocation::{Allocation, AllocationListStub, AllocationRestartRequest};
-use pannier_wire::types::check::CheckResult;
-use pannier_wire::types::status::{CheckMode, CheckStatus, ClientStatus, DesiredStatus, TaskRunState};
-use pannier_wire::types::task::TaskState;
+use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartedInstance};
+use pannier_wire::types::status::{RestartCause, RestartPhase};
 
-/// How long the checks of a restarted allocation may fail before the restart counts as failed.
-const HEALTH_TIMEOUT: Duration = Duration::from_secs(300);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Duration of a blocking query.
-const WAIT: Duration = Duration::from_secs(30);
+/// The flags that describe a new restart.
+const START_FLAGS: [&str; 8] = ["group", "task", "all_tasks", "reschedule", "no_shutdown_delay", "batch_size", "batch_wait", "force"];
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum OnError {
@@ -37,14 +33,16 @@ enum OnError {
 
 /// Restart a job's running allocations, one after another
 ///
-/// The command waits until an allocation is healthy again before it restarts the next one, as in an update: its checks pass, and it has run
-/// for `min_healthy_time`.
+/// The servers restart the next allocation when the last one is healthy again, as in an update: its checks pass, and it has run for
+/// `min_healthy_time`. The restart halts at the first failure, and the command then fails. It goes on when that allocation is healthy, also
+/// without this command. Holds, stages and windows apply.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier job restart web
   pannier job restart -group api -batch-size 5 -batch-wait 10s web
-  pannier job restart -reschedule web")]
+  pannier job restart -reschedule web
+  pannier job restart -cancel web")]
 pub struct RestartArgs {
     /// Id of the job, or the beginning of it
     #[arg(value_name = "JOB")]
@@ -73,6 +71,24 @@ pub struct RestartArgs {
     /// Time to wait before the next restart, or `ask` to confirm it
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     batch_wait: String,
+    /// Restart all allocations at once, despite failures, holds, stages and windows
+    #[arg(long, conflicts_with_all = ["batch_size", "batch_wait"])]
+    force: bool,
+    /// Cancel the restart that is in progress
+    #[arg(long, conflicts_with_all = START_FLAGS, conflicts_with_all = ["proceed", "monitor"])]
+    cancel: bool,
+    /// Let a waiting restart go on: accept its failure, start its next batch or stage, or pass over its windows
+    #[arg(long = "continue", conflicts_with_all = START_FLAGS)]
+    proceed: bool,
+    /// Follow the latest restart, also through long waits, instead of starting one
+    #[arg(long, conflicts_with_all = START_FLAGS, conflicts_with = "detach")]
+    monitor: bool,
+    /// Return at once instead of following the restart
+    #[arg(long)]
+    detach: bool,
+    /// Print the last state of the restart as JSON
+    #[arg(long)]
+    json: bool,
     /// Do not ask for confirmation when only the beginning of the id is given
     #[arg(long)]
     yes: bool,
@@ -85,42 +101,51 @@ pub struct RestartArgs {
 
 impl RestartArgs {
     pub async fn run(self) -> Outcome {
-        let pause = self.pause()?;
+        let request = self.request()?;
         if self.no_shutdown_delay && !self.reschedule {
             note("Warning: -no-shutdown-delay has no effect without -reschedule");
         }
         let session = self.connection.open()?;
-        let Some(resolve::JobTarget { client, id }) = resolve::confirmed_job(&session, &self.job, "restart", self.yes).await? else {
+        let is_confirmed = self.yes || (self.monitor && !self.proceed);
+        let verb = if self.cancel { "cancel the restart of" } else { "restart" };
+        let Some(resolve::JobTarget { client, id }) = resolve::confirmed_job(&session, &self.job, verb, is_confirmed).await? else {
             return Ok(Exit::Ok);
         };
         let session = Session { client, style: session.style };
-        let mut rows = session.client.job_allocations(&id, false).await?;
-        rows.retain(|row| row.client_status == ClientStatus::Running && row.desired_status == DesiredStatus::Run);
-        rows.retain(|row| self.group.is_empty() || self.group.contains(&row.task_group));
-        rows.retain(|row| self.task.is_empty() || self.task.iter().any(|task| runs(row, task)));
-        if rows.is_empty() {
-            bail!("no such allocation of job {id:?} is running");
+        let Some(restart) = self.submit(&session.client, &id, &request).await? else {
+            return Box::pin(self.restart_each(&session, &id)).await;
+        };
+        let mut monitor = Monitor::new(&session.client, restart);
+        if self.cancel || self.detach {
+            return self.report(&monitor, Exit::Ok).await;
         }
-        let mut exit = Exit::Ok;
-        let batches = rows.chunks(batch_size(&self.batch_size, rows.len())?);
-        let last = batches.len() - 1;
-        for (number, batch) in batches.enumerate() {
-            match pause {
-                _ if number == 0 => {}
-                Some(time) => tokio::time::sleep(time).await,
-                None if stdin::ask("Continue with the next batch?").await? == Some(true) => {}
-                None => break,
-            }
-            let is_last = number == last;
-            let outcome = self.run_batch(&session, batch, &rows, is_last).await;
-            if !matches!(outcome, Ok(Exit::Ok)) {
-                if is_last || !self.should_continue(&outcome).await? {
-                    return outcome;
-                }
-                exit = Exit::NotAchieved;
-            }
+        // Scripts for Nomad take exit code 0 to mean that all allocations have restarted.
+        monitor.is_patient = self.monitor || nomad::is_active();
+        let interrupt_note = InterruptNote::of(&monitor.restart);
+        let outcome = Box::pin(self.follow(&session.client, &mut monitor)).await;
+        interrupt_note.discard();
+        outcome
+    }
+
+    fn request(&self) -> anyhow::Result<JobRestartRequest> {
+        let mut request = JobRestartRequest {
+            groups: self.group.clone(),
+            tasks: self.task.clone(),
+            all_tasks: self.all_tasks,
+            reschedule: self.reschedule,
+            no_shutdown_delay: self.no_shutdown_delay,
+            force: self.force,
+            ..JobRestartRequest::default()
+        };
+        match self.pause()? {
+            Some(time) => request.batch_wait = i64::try_from(time.as_nanos()).context("-batch-wait is too long")?,
+            None => request.confirm_batches = true,
         }
-        Ok(exit)
+        match batch_size(&self.batch_size)? {
+            BatchSize::Count(count) => request.batch_size = count,
+            BatchSize::Percent(percent) => request.batch_percent = percent,
+        }
+        Ok(request)
     }
 
     /// The time between two batches. `None` if the user is asked.
@@ -133,176 +158,96 @@ impl RestartArgs {
         }
     }
 
-    async fn should_continue(&self, outcome: &Outcome) -> anyhow::Result<bool> {
-        if self.on_error == OnError::Fail {
-            return Ok(false);
+    /// Returns the restart that the command is about. `None` if the servers cannot store a new one.
+    async fn submit(&self, client: &Client, id: &str, request: &JobRestartRequest) -> anyhow::Result<Option<JobRestart>> {
+        if !(self.cancel || self.proceed || self.monitor) {
+            return Ok(client.restart_job(id, request).await?);
         }
-        let problem = outcome.as_ref().err().map_or_else(|| "Not all of them run again.".to_owned(), |error| format!("{error:#}"));
-        Ok(stdin::ask(&format!("{problem}\nContinue with the next batch?")).await? == Some(true))
+        let restarts = match client.job_restarts(id).await {
+            // Servers before 0.17 do not have the route.
+            Err(error) if error.is_not_found() => Vec::new(),
+            response => response?,
+        };
+        let Some(latest) = restarts.into_iter().min_by_key(|restart| !restart.is_running()) else {
+            bail!("the servers know no recent restart of job {id:?}; without this flag, the command starts one");
+        };
+        Ok(Some(if self.cancel {
+            client.cancel_restart(id).await?
+        } else if self.proceed {
+            client.continue_restart(id).await?
+        } else {
+            latest
+        }))
     }
 
-    /// Returns when the next instance may stop. After the last batch, another command may stop it.
-    async fn run_batch(&self, session: &Session, batch: &[AllocationListStub], all: &[AllocationListStub], is_last: bool) -> Outcome {
-        let client = &session.client;
-        let mut awaited = Vec::new();
-        for row in batch {
-            if !is_last || is_serving_replica(client, row, all).await {
-                awaited.push(&row.id);
-            }
-        }
-        let exit = if self.reschedule { self.replace(session, batch).await? } else { self.restart(client, batch).await? };
-        if exit != Exit::Ok {
-            return Ok(exit);
-        }
-        for id in awaited {
-            let mut allocation = client.allocation(id).await?;
-            if self.reschedule && !allocation.next_allocation.is_empty() {
-                allocation = client.allocation(&allocation.next_allocation).await?;
-            }
-            let time = if is_last || self.reschedule { Duration::ZERO } else { min_healthy_time(&allocation) };
-            until_healthy(client, &allocation.id, time).await?;
-        }
-        Ok(Exit::Ok)
-    }
-
-    async fn replace(&self, session: &Session, batch: &[AllocationListStub]) -> Outcome {
-        let mut evaluations = Vec::new();
-        for row in batch {
-            evaluations.push(session.client.stop_allocation(&row.id, self.no_shutdown_delay).await?.eval_id);
-        }
-        for evaluation in evaluations {
-            let exit = follow::evaluation_until(session, &evaluation, self.verbose, follow::Until::EndedOrWaiting).await?;
-            if exit != Exit::Ok {
-                return Ok(exit);
-            }
-            if let Some(failed) = follow::until_running(&session.client, &evaluation).await? {
-                bail!("allocation {failed:?} does not run");
-            }
-        }
-        Ok(Exit::Ok)
-    }
-
-    async fn restart(&self, client: &Client, batch: &[AllocationListStub]) -> Outcome {
-        let mut before = Vec::new();
-        for row in batch {
-            before.push(client.allocation(&row.id).await?);
-            let named: Vec<String> = self.task.iter().filter(|task| runs(row, task)).cloned().collect();
-            for task_name in if named.is_empty() { vec![String::new()] } else { named } {
-                client.restart_allocation(&row.id, &AllocationRestartRequest { task_name, all_tasks: self.all_tasks }).await?;
-            }
-        }
-        for allocation in before {
-            let shown = if self.verbose { &allocation.id } else { short(&allocation.id) };
-            self.until_restarted(client, &allocation).await?;
-            print(&format!("Allocation {shown:?} runs again"))?;
-        }
-        Ok(Exit::Ok)
-    }
-
-    async fn until_restarted(&self, client: &Client, before: &Allocation) -> anyhow::Result<()> {
-        let mut index = 0;
+    async fn follow(&self, client: &Client, monitor: &mut Monitor<'_>) -> Outcome {
+        let result = if monitor.restart.reschedule { "was replaced" } else { "runs again" };
+        let line = |instance: &RestartedInstance| {
+            let shown = if self.verbose { instance.alloc_id.as_str() } else { short(&instance.alloc_id) };
+            (!self.json).then(|| format!("Allocation {shown:?} {result}"))
+        };
         loop {
-            let response = client.await_allocation(&before.id, index, WAIT).await?;
-            let now = response.value;
-            if now.client_status.is_terminal() {
-                let why = task_errors::newest(&now.task_states).unwrap_or(now.client_description);
-                bail!("allocation {:?} did not come back: {why}", now.id);
+            let ending = monitor.follow(line).await?;
+            let answer = match ending {
+                Ending::NeedsConfirmation => stdin::ask("Continue with the next batch?").await?,
+                Ending::Halted if self.on_error == OnError::Ask => {
+                    let problem = monitor.explain().await;
+                    stdin::ask(&format!("{problem}\nContinue with the next batch?")).await?
+                }
+                _ => None,
+            };
+            if answer == Some(true) {
+                monitor.confirm().await?;
+                continue;
             }
-            if has_restarted(before, &now, &self.task) {
-                return Ok(());
+            if answer == Some(false) && monitor.restart.cause == RestartCause::Request {
+                monitor.restart = client.cancel_restart(&monitor.restart.job_id).await?;
             }
-            index = response.index;
+            return self.conclude(monitor, ending).await;
         }
+    }
+
+    async fn conclude(&self, monitor: &Monitor<'_>, ending: Ending) -> Outcome {
+        let has_failures = monitor.restart.count(&RestartPhase::Failed) > 0;
+        match ending {
+            Ending::Halted | Ending::Cancelled => {
+                if self.json {
+                    print_json(&monitor.restart)?;
+                }
+                let problem = monitor.explain().await;
+                bail!("job {:?} was not restarted completely. {problem}", monitor.restart.job_id)
+            }
+            _ if has_failures || ending == Ending::Blocked => self.report(monitor, Exit::NotAchieved).await,
+            // The lines of the allocations have said everything.
+            Ending::Complete if !self.json && monitor.restart.count(&RestartPhase::Done) > 0 => Ok(Exit::Ok),
+            _ => self.report(monitor, Exit::Ok).await,
+        }
+    }
+
+    async fn report(&self, monitor: &Monitor<'_>, exit: Exit) -> Outcome {
+        let text = monitor.explain().await;
+        show(self.json, &monitor.restart, || text)?;
+        Ok(exit)
     }
 }
 
-/// The value of `-batch-size` for this number of running allocations. A share is rounded up.
-fn batch_size(text: &str, running: usize) -> anyhow::Result<usize> {
-    match (text.strip_suffix('%').unwrap_or(text).parse::<usize>(), text.ends_with('%')) {
-        (Ok(count @ 1..), false) => Ok(count),
-        (Ok(percent @ 1..=100), true) => Ok((running * percent).div_ceil(100)),
+fn batch_size(text: &str) -> anyhow::Result<BatchSize> {
+    if let Ok(count @ 1..) = text.parse::<u32>() {
+        return Ok(BatchSize::Count(count));
+    }
+    match text.strip_suffix('%').map(str::parse::<u8>) {
+        Some(Ok(percent @ 1..=100)) => Ok(BatchSize::Percent(percent)),
         _ => bail!("-batch-size {text:?}: expected a number from 1, or a share from 1% to 100%"),
     }
 }
 
-/// Whether the checks of the allocation pass, and its group has others among `all`.
-pub async fn is_serving_replica(client: &Client, row: &AllocationListStub, all: &[AllocationListStub]) -> bool {
-    all.iter().any(|other| other.task_group == row.task_group && other.id != row.id)
-        && client.allocation_checks(&row.id).await.is_ok_and(|checks| !checks.values().any(is_failing))
-}
-
-fn is_failing(check: &CheckResult) -> bool {
-    check.mode != CheckMode::Readiness && check.status != CheckStatus::Success
-}
-
-/// Returns when the checks of the allocation have passed for this time.
-pub async fn until_healthy(client: &Client, id: &str, min_healthy_time: Duration) -> anyhow::Result<()> {
-    let began = Instant::now();
-    let mut healthy_since = None;
-    loop {
-        let checks = client.allocation_checks(id).await?;
-        let failing = checks.values().find(|check| is_failing(check));
-        match failing {
-            None if healthy_since.get_or_insert_with(Instant::now).elapsed() >= min_healthy_time => return Ok(()),
-            None => {}
-            Some(_) => healthy_since = None,
-        }
-        if let Some(check) = failing.filter(|_| began.elapsed() > HEALTH_TIMEOUT) {
-            bail!("allocation {id:?} runs again, but the check {:?} of its service {:?} does not pass", check.check, check.service);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// The value from the group's `update` block. Zero if there is no such block.
-fn min_healthy_time(allocation: &Allocation) -> Duration {
-    let group = allocation.job_fields().task_groups.into_iter().find(|group| group.name == allocation.task_group);
-    Duration::from_nanos(group.map_or(0, |group| group.update.min_healthy_time))
-}
-
-/// True when all tasks that were running have started again. If `named` is not empty, only those tasks count.
-fn has_restarted(before: &Allocation, now: &Allocation, named: &[String]) -> bool {
-    let is_selected = |name: &String, state: &TaskState| state.state == TaskRunState::Running && (named.is_empty() || named.contains(name));
-    before
-        .task_states
-        .iter()
-        .filter(|(name, state)| is_selected(name, state))
-        // A short-lived task may already have ended again.
-        .all(|(name, old)| {
-            now.task_states.get(name).is_some_and(|state| state.state != TaskRunState::Pending && state.started_at != old.started_at)
-        })
-}
-
-fn runs(row: &AllocationListStub, task: &str) -> bool {
-    row.task_states.get(task).is_some_and(|state| state.state == TaskRunState::Running)
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn a_batch_is_a_number_or_a_share() {
-        assert_eq!(["3", "25%", "1%", "100%"].map(|text| batch_size(text, 10).unwrap()), [3, 3, 1, 10]);
-        assert!(["0", "0%", "101%", "-1", "%", "a"].iter().all(|text| batch_size(text, 10).is_err()));
-    }
-
-    #[test]
-    fn an_allocation_has_restarted_when_its_running_tasks_started_again() {
-        let allocation = |web: (&str, &str)| -> Allocation {
-            serde_json::from_value(json!({"TaskStates": {
-                "init": {"State": "dead", "StartedAt": "1"}, "web": {"State": web.0, "StartedAt": web.1}}}))
-            .unwrap()
-        };
-        let before = allocation(("running", "1"));
-        assert!(!has_restarted(&before, &before, &[]));
-        assert!(!has_restarted(&before, &allocation(("pending", "1")), &[]));
-        assert!(has_restarted(&before, &allocation(("running", "2")), &[]));
-        assert!(has_restarted(&before, &allocation(("dead", "2")), &[]));
-        assert!(!has_restarted(&before, &allocation(("dead", "1")), &[]));
-        assert!(has_restarted(&before, &allocation(("running", "2")), &["web".to_owned()]));
-        assert!(!has_restarted(&before, &before, &["web".to_owned()]));
+        assert_eq!(["3", "25%", "1%", "100%"].map(|text| batch_size(text).unwrap().of(10)), [3, 3, 1, 10]);
+        assert!(["0", "0%", "101%", "-1", "%", "a"].iter().all(|text| batch_size(text).is_err()));
     }
 }

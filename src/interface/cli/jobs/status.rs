@@ -22,6 +22,7 @@ use crate::table::{Cell, Pairs, Table, section};
 use crate::{ingress, nomad, resolve, time, usage_history};
 use pannier_client::VolumeQuery;
 use pannier_model::actor::ActorKind;
+use pannier_model::condition::ConditionKind;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::deployment::Deployment;
@@ -175,13 +176,15 @@ impl StatusArgs {
                 let newest = usage_history::fetch(&client, &usage_history::request_of_groups(&id, Duration::ZERO)).await?;
                 usage = section(session.style, "Usage", &usage_history::groups(&history, &newest, session.style));
             }
-            let mut failures = String::new();
+            let restarts = if self.short { String::new() } else { Box::pin(super::restart::monitor::overview(&client, &id)).await };
+            let mut failures = if restarts.is_empty() { String::new() } else { section(session.style, "Restart", &restarts) };
             if !report.routes.is_empty() && !self.short {
                 let mut conditions = client.conditions().await.unwrap_or_default();
                 conditions.retain(|condition| condition.job_id == id && condition.namespace == report.routes[0].namespace);
+                conditions.retain(|condition| condition.kind != ConditionKind::RestartHalted.name());
                 let text = super::list::other_problems(&conditions, session.style);
                 if !text.is_empty() {
-                    failures = section(session.style, "Conditions", &text);
+                    failures += &section(session.style, "Conditions", &text);
                 }
             }
             print(&(self.render(&report, session.style, Timestamp::now()) + &failures + &usage + &backups))?;

@@ -15,6 +15,7 @@ mod client;
 mod detour;
 mod node_history;
 mod node_registries;
+mod node_restarts;
 mod other_nodes;
 mod program_upload;
 mod sessions;

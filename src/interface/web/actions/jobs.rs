@@ -9,10 +9,10 @@ use super::{Outcome, unknown};
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
-use crate::restarts;
 use pannier_model::{DeploymentId, JobKey};
 use pannier_wire::types::deployment::DeploymentPromoteRequest;
 use pannier_wire::types::job::{EvalOptions, JobEvaluateRequest, JobRegisterRequest, JobRevertRequest, JobSubmission};
+use pannier_wire::types::restart::JobRestartRequest;
 use pannier_wire::types::scale::ScaleRequest;
 
 pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
@@ -47,8 +47,13 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         }
         "retry-steps-job" => put(at("/retry"), json!({})).await?,
         "launch-job" => put(at("/periodic/force"), Value::Null).await?,
-        "restart-job" if restarts::begin(context, key.clone(), form.get("group").strip_prefix("group:")) => return back,
-        "restart-job" => return Err(RequestError::bad("no instance of the job is running, or a restart is already in progress")),
+        "restart-job" => {
+            let groups = form.get("group").strip_prefix("group:").map(str::to_owned).into_iter().collect();
+            let request = JobRestartRequest { groups, ..JobRestartRequest::default() };
+            put(at("/restart"), json!(request)).await?
+        }
+        "continue-restart-job" => put(at("/restart/continue"), json!({})).await?,
+        "cancel-restart-job" => put(at("/restart/cancel"), json!({})).await?,
         _ => return Err(unknown(name)),
     };
     back

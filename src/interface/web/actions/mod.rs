@@ -37,6 +37,8 @@ const DONE: &[(&str, &str)] = &[
     ("scale-job", "The count was changed."),
     ("revert-job", "The earlier version was registered again."),
     ("restart-job", "The instances are being restarted one at a time."),
+    ("continue-restart-job", "The restart goes on."),
+    ("cancel-restart-job", "The restart was cancelled."),
     ("retry-job", "The job was evaluated again."),
     ("retry-steps-job", "What had failed or was skipped is being repeated."),
     ("launch-job", "The job was launched."),

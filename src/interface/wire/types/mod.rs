@@ -42,6 +42,7 @@ pub mod program;
 pub mod quota;
 pub mod rebalance;
 pub mod resources;
+pub mod restart;
 pub mod restore_plan;
 pub mod scale;
 pub mod search;

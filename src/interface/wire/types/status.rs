@@ -292,6 +292,26 @@ words! {
     MoveStatus { Waiting = "waiting", Moving = "moving", Done = "done", Skipped = "skipped", Failed = "failed" }
 }
 
+words! {
+    RestartCause from pannier_model::restart::Cause { Request = "request", Template = "template" }
+}
+
+words! {
+    /// A restart that has halted at a failure is still `running`.
+    RestartStatus from pannier_model::restart::RestartStatus { Running = "running", Complete = "complete", Cancelled = "cancelled" }
+}
+
+words! {
+    RestartPhase { Waiting = "waiting", Restarting = "restarting", Done = "done", Skipped = "skipped", Failed = "failed" }
+}
+
+words! {
+    RestartWaitKind {
+        Failure = "failure", Vacancy = "vacancy", Approval = "approval", Observation = "observation", Pilot = "pilot", Window = "window",
+        Hold = "hold", Node = "node", Confirmation = "confirmation",
+    }
+}
+
 impl JobType {
     pub fn is_batch(&self) -> bool {
         matches!(self, Self::Batch | Self::SysBatch)

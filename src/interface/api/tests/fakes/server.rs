@@ -75,6 +75,7 @@ impl FakeServer {
             }
             Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request)?),
             Operation::FailOverVolume(..) => return Err(ServerError::NotFound("volume not found".into())),
+            Operation::RestartJob(..) => return Err(ServerError::Invalid(vec!["no allocation is running".to_owned()])),
             Operation::RevertJob(..) => return Err(ServerError::NotFound("job version not found".into())),
             Operation::DispatchJob(request, responder) => {
                 let DispatchJob { key, input: DispatchInput { id_prefix, payload, idempotency_token, .. } } = *request;

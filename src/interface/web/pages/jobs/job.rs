@@ -10,7 +10,6 @@ use crate::components::Severity;
 use crate::page_context::PageContext;
 use crate::pages::jobs::facts::Tab;
 use crate::pages::problems;
-use crate::restarts::Restart;
 use crate::{Search, components, layout};
 use pannier_model::{Job, JobKey};
 use pannier_wire::types::history::{GroupBy, HistoryRequest, Metric};
@@ -45,7 +44,7 @@ fn content(context: &PageContext, job: &Job, search: &Search, total: &usage::Usa
     html! {
         (crate::pages::jobs::facts::header(context, job, &condition, Tab::Summary))
         (trouble(&condition))
-        @if let Some(restart) = context.restart_of(&job.key) { (progress_of(&restart)) }
+        (crate::restarts::render(context, &job.key))
         (crate::pages::jobs::details::unplaced(state, job))
         (crate::pages::jobs::deployment::render(context, job, &versions))
         (steps::of_job(state, job, &condition))
@@ -81,13 +80,4 @@ pub(super) fn trouble(condition: &JobCondition) -> Markup {
             (components::lead(severity, heading, &html! {}, &html! {}, &html! { div class="pad" { (problems::render(condition)) } }))
         }
     }
-}
-
-pub(super) fn progress_of(restart: &Restart) -> Markup {
-    let counts = format!("{} of {} instances", restart.done, restart.of);
-    let (severity, note) = match &restart.problem {
-        Some(problem) => (Severity::Bad, format!("The restart stopped after {counts}: {problem}")),
-        None => (if restart.done < restart.of { Severity::Busy } else { Severity::Good }, format!("{counts} have been restarted.")),
-    };
-    html! { div role="status" { (components::lead(severity, "Restart", &html! { (note) }, &html! {}, &html! {})) } }
 }

@@ -60,7 +60,7 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Optio
     let content = html! {
         (facts::header(context, job, &condition, Tab::Services))
         (job::trouble(&condition))
-        @if let Some(restart) = context.restart_of(&job.key) { (job::progress_of(&restart)) }
+        (crate::restarts::render(context, &job.key))
         div class="row ranges" { div class="end" { (range.links(&format!("{address}/project"))) } }
         @for (index, group) in services.iter().enumerate() { (service(context, job, group, &condition, histories.get(index), &markers)) }
         @if !other_rows.0.is_empty() {

@@ -1,0 +1,141 @@
+//! Starts, reads, continues and cancels the restart of a job.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+
+use super::existing_job;
+use crate::ApiError;
+use crate::call::{Call, HandlerResult};
+use crate::handles::ServerError;
+use pannier_model::Text;
+use pannier_model::restart::{BatchSize, Phase, Restart, RestartOptions, SINCE, Wait};
+use pannier_state::Table;
+use pannier_state::restart_requests::{RestartAction, RestartJob};
+use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartWait, RestartedInstance};
+use pannier_wire::types::status::{RestartPhase, RestartWaitKind};
+
+pub async fn read(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let view = call.view_of_tables(&[Table::Restarts]).await?;
+    existing_job(&view.state, &key)?;
+    call.found(&view, &view.state.job_restarts(&key))
+}
+
+pub async fn start(call: Call) -> HandlerResult {
+    let options = options_of(call.json_or_default()?)?;
+    if let Err(error) = call.api.cluster.require_level(SINCE).await {
+        let message = format!("the servers cannot store a restart yet: {error}. `pannier job restart` works without that");
+        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message));
+    }
+    submit(&call, RestartAction::Start(options)).await
+}
+
+pub async fn proceed(call: Call) -> HandlerResult {
+    submit(&call, RestartAction::Continue).await
+}
+
+pub async fn cancel(call: Call) -> HandlerResult {
+    submit(&call, RestartAction::Cancel).await
+}
+
+async fn submit(call: &Call, action: RestartAction) -> HandlerResult {
+    let key = call.job_key()?;
+    match call.api.server.submit(RestartJob { key, action }).await {
+        Ok(restart) => call.written(call.api.server.store().load().table_index(Table::Restarts), &to_wire(&restart)),
+        // A leader before 0.17 responds with 400 to every request on these paths. Clients must be able to tell that from a refusal.
+        Err(error @ ServerError::Invalid(_)) => Err(ApiError::new(StatusCode::CONFLICT, error.to_string())),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn options_of(request: JobRestartRequest) -> Result<RestartOptions, ApiError> {
+    let selections = [!request.tasks.is_empty(), request.all_tasks, request.reschedule];
+    if selections.into_iter().filter(|is_set| *is_set).count() > 1 {
+        return Err(ApiError::bad_request("give only one of Tasks, AllTasks and Reschedule"));
+    }
+    let batch_size = match (request.batch_size, request.batch_percent) {
+        (count, 0) => BatchSize::Count(count.max(1)),
+        (0, percent @ 1..=100) => BatchSize::Percent(percent),
+        _ => return Err(ApiError::bad_request("give either BatchSize, or BatchPercent from 1 to 100")),
+    };
+    let batch_wait = u64::try_from(request.batch_wait).map_err(|_| ApiError::bad_request("BatchWait must not be negative"))?;
+    Ok(RestartOptions {
+        groups: request.groups.into_iter().map(Text::from).collect(),
+        tasks: request.tasks.into_iter().map(Text::from).collect(),
+        all_tasks: request.all_tasks,
+        reschedules: request.reschedule,
+        no_shutdown_delay: request.no_shutdown_delay,
+        batch_size,
+        batch_wait: Duration::from_nanos(batch_wait),
+        asks: request.confirm_batches,
+        is_forced: request.force,
+    })
+}
+
+pub(crate) fn to_wire(restart: &Restart) -> JobRestart {
+    let instances = restart.instances.iter().map(|instance| RestartedInstance {
+        alloc_id: instance.alloc.to_string(),
+        task_group: instance.slot.group.to_string(),
+        index: instance.slot.index,
+        phase: match instance.phase {
+            Phase::Waiting => RestartPhase::Waiting,
+            Phase::Ordered { .. } => RestartPhase::Restarting,
+            Phase::Done => RestartPhase::Done,
+            Phase::Skipped => RestartPhase::Skipped,
+            Phase::Failed => RestartPhase::Failed,
+        },
+    });
+    JobRestart {
+        namespace: restart.job.namespace.to_string(),
+        job_id: restart.job.id.to_string(),
+        cause: restart.cause.into(),
+        status: restart.status.into(),
+        reschedule: restart.options.reschedules,
+        instances: instances.collect(),
+        wait: if restart.is_running() { restart.wait.as_ref().map(wait_to_wire) } else { None },
+        start_time: restart.started_at.0,
+        modify_time: restart.updated_at.0,
+    }
+}
+
+fn wait_to_wire(wait: &Wait) -> RestartWait {
+    let kind = match wait {
+        Wait::Failure { .. } => RestartWaitKind::Failure,
+        Wait::Vacancy { .. } => RestartWaitKind::Vacancy,
+        Wait::Approval { .. } => RestartWaitKind::Approval,
+        Wait::Observation { .. } => RestartWaitKind::Observation,
+        Wait::Pilot { .. } => RestartWaitKind::Pilot,
+        Wait::Window { .. } => RestartWaitKind::Window,
+        Wait::Hold { .. } => RestartWaitKind::Hold,
+        Wait::Node { .. } => RestartWaitKind::Node,
+        Wait::Confirmation => RestartWaitKind::Confirmation,
+    };
+    let message = match wait {
+        Wait::Window { opens_at: Some(time), .. } | Wait::Hold { until: time, .. } => format!("{wait}, at {time}"),
+        _ => wait.to_string(),
+    };
+    let alloc_id = if let Wait::Failure { alloc, .. } = wait { alloc.to_string() } else { String::new() };
+    RestartWait { kind, message, alloc_id }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn contradictory_options_are_refused() {
+        let parse = |body: &Value| options_of(serde_json::from_value(body.clone()).unwrap());
+        assert_eq!(parse(&json!({})), Ok(RestartOptions::default()));
+        for body in [
+            json!({"Tasks": ["a"], "Reschedule": true}),
+            json!({"BatchSize": 2, "BatchPercent": 50}),
+            json!({"BatchPercent": 101}),
+            json!({"BatchWait": -1}),
+        ] {
+            assert!(parse(&body).is_err(), "{body}");
+        }
+    }
+}

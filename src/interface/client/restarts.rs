@@ -1,0 +1,38 @@
+//! Calls about the restarts of a job.
+
+use std::time::Duration;
+
+use hyper::Method;
+
+use super::{ApiRequest, Client, ClientError, Indexed};
+use pannier_wire::types::restart::{JobRestart, JobRestartRequest};
+
+impl Client {
+    /// Starts a restart. `None` if a server is of a release before 0.17, so that the caller has to restart each allocation.
+    pub async fn restart_job(&self, id: &str, request: &JobRestartRequest) -> Result<Option<JobRestart>, ClientError> {
+        match self.put(ApiRequest::new(Method::PUT, &["job", id, "restart"]), request).await {
+            Ok(restart) => Ok(Some(restart)),
+            // An earlier release takes the request for the registration of a job `ID/restart`. A newer leader responds with 501.
+            Err(ClientError::Status { code: 400 | 501, .. }) => Ok(None),
+            Err(ClientError::Denied { missing_capability, .. }) if !missing_capability.starts_with("alloc-lifecycle") => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The latest restart of each cause. The requested one comes first.
+    pub async fn job_restarts(&self, id: &str) -> Result<Vec<JobRestart>, ClientError> {
+        self.fetch_list(ApiRequest::get(&["job", id, "restart"])).await
+    }
+
+    pub async fn await_job_restarts(&self, id: &str, index: u64, wait: Duration) -> Result<Indexed<Vec<JobRestart>>, ClientError> {
+        self.fetch_indexed_list(ApiRequest::get(&["job", id, "restart"]).wait_beyond(index, wait)).await
+    }
+
+    pub async fn continue_restart(&self, id: &str) -> Result<JobRestart, ClientError> {
+        self.put(ApiRequest::new(Method::PUT, &["job", id, "restart", "continue"]), &serde_json::json!({})).await
+    }
+
+    pub async fn cancel_restart(&self, id: &str) -> Result<JobRestart, ClientError> {
+        self.put(ApiRequest::new(Method::PUT, &["job", id, "restart", "cancel"]), &serde_json::json!({})).await
+    }
+}
