@@ -229,7 +229,8 @@ impl Seeds {
 
     fn shim(&self) -> io::Result<()> {
         use protocol::Command::{Kill, Release, Signal, Status, Wait};
-        let exit = ExitRecord { exit_code: 1, signal: 9, oom_killed: true, finished_at: Timestamp(5), unknown: false, oom_limit: None };
+        let exit =
+            ExitRecord { exit_code: 1, signal: 9, oom_killed: true, finished_at: Timestamp(5), unknown: false, ..ExitRecord::default() };
         for (number, command) in [Status, Wait, Signal(15), Kill, Release].into_iter().enumerate() {
             self.message(&format!("request-{number}"), &protocol::Request::new(command))?;
         }

@@ -11,6 +11,7 @@ use super::problem_order::causes_first;
 use pannier_model::allocation::{TaskRunState, TaskState};
 use pannier_model::endpoint::ServiceInstance;
 use pannier_model::endpoint::ServiceStatus;
+use pannier_model::event_cause::EXIT_MESSAGE_DETAIL;
 pub use pannier_model::job_report::{JobHealth, ProblemKind};
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::readiness::{FailingCheck, Readiness};
@@ -469,6 +470,9 @@ fn cause(state: &TaskState) -> Option<String> {
         return Some(format!("{}: {}", event.kind, event.message));
     }
     let detail = |key: &str| event.details.get(key).map(|value| &**value).filter(|value| !value.is_empty());
+    if let Some(message) = detail(EXIT_MESSAGE_DETAIL) {
+        return Some(message.to_owned());
+    }
     Some(match (detail("oom_killed"), detail("signal"), detail("exit_code")) {
         (Some("true"), ..) => String::from(match MemoryLimit::of(event) {
             Some(MemoryLimit::Task) => "it was killed because it used more memory than its limit; raise `memory` in its `resources`",

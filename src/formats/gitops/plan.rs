@@ -194,4 +194,7 @@ pub struct StepError {
     pub message: String,
     /// The line of the object's text, from 1. 0 if it is not known.
     pub line: usize,
+    /// Whether the caller lacks a permission.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub denied: bool,
 }

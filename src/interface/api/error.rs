@@ -15,11 +15,13 @@ pub struct ApiError {
     pub message: String,
     /// For a denied request: the value of [`MISSING_CAPABILITY_HEADER`].
     pub missing_capability: Option<String>,
+    /// Whether the message names that capability, too.
+    pub names_capability: bool,
 }
 
 impl ApiError {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), missing_capability: None }
+        Self { status, message: message.into(), missing_capability: None, names_capability: false }
     }
 
     pub fn bad_request(message: impl Into<String>) -> Self {

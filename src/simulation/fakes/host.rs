@@ -187,6 +187,10 @@ impl Host for FakeHost {
         false
     }
 
+    fn boot_id(&self) -> String {
+        self.context.world().machines[self.machine].booted_at.as_nanos().to_string()
+    }
+
     fn open_journal(&self, path: PathBuf) -> BoxFuture<'_, Result<(Journal, Vec<JournalledAllocation>), JournalError>> {
         Box::pin(journal::open(self.shared(), path))
     }

@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,8 +17,10 @@ use super::alloc_dir::AllocDir;
 use super::alloc_runner::AllocMessage;
 use super::runners::Runners;
 use super::shared::Shared;
+use pannier_files::removal::remove_tree;
 use pannier_isolation::disk_quota::Project;
 use pannier_model::MebiBytes;
+use pannier_runtime::kept_root;
 use pannier_util::blocking;
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(20);
@@ -79,6 +82,34 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
     }
 }
 
+/// Frees the space of a task that was killed for the disk, and has been released. `limit` is the allocation's `ephemeral_disk`. Blocks.
+///
+/// Temporary files go first. The rest of a container's writable layer may be of value, so it goes only if it accounts for the excess.
+pub fn free_space(dirs: &AllocDir, task: &str, limit: MebiBytes) {
+    let layer = kept_root::layer(dirs.root(), task);
+    discard(&dirs.task(task).join("tmp"));
+    discard(&layer.join("tmp"));
+    let in_layer = used(vec![layer.clone()]);
+    let elsewhere = used(vec![dirs.root().to_owned()]);
+    // Both sizes are rounded down.
+    let is_decisive = elsewhere < limit && elsewhere.0 + in_layer.0 >= limit.0;
+    if in_layer > limit || is_decisive {
+        tracing::warn!(path = %layer.display(), size = %in_layer, "removing the files of a container that has filled the disk");
+        // The empty directory makes the next start use the same image.
+        for entry in fs::read_dir(&layer).into_iter().flatten().flatten() {
+            discard(&entry.path());
+        }
+    }
+}
+
+fn discard(path: &Path) {
+    if let Err(error) = remove_tree(path)
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot remove the files of a task that has filled the disk");
+    }
+}
+
 /// Disk usage of all files below `directories`. Hard-linked files are counted once.
 fn used(directories: Vec<PathBuf>) -> MebiBytes {
     const BLOCK: u64 = 512;
@@ -112,6 +143,30 @@ mod tests {
         fs::File::create(dir.path().join("hole")).unwrap().set_len(1 << 30).unwrap();
         std::os::unix::fs::symlink("/", dir.path().join("link")).unwrap();
         assert_eq!(used(vec![dir.path().to_owned()]), MebiBytes(3));
+    }
+
+    #[test]
+    fn temporary_files_go_first_then_the_layer_and_never_data() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = AllocDir::new(root.path(), pannier_model::AllocId(1));
+        let layer = kept_root::layer(dirs.root(), "web");
+        let write = |directory: PathBuf, size: usize| {
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("file"), vec![1; size]).unwrap();
+            directory.join("file")
+        };
+        let data = [dirs.task("web").join("local"), dirs.shared().join("data"), kept_root::volumes(dirs.root()).join("web")];
+        let data = data.map(|directory| write(directory, 1));
+        let temporary = [dirs.task("web").join("tmp"), layer.join("tmp")].map(|directory| write(directory, 3 << 20));
+        let settings = write(layer.join("etc"), 1);
+        free_space(&dirs, "web", MebiBytes(2));
+        assert!(!temporary.iter().any(|file| file.exists()));
+        assert!(settings.exists());
+
+        write(layer.join("var"), 3 << 20);
+        free_space(&dirs, "web", MebiBytes(2));
+        assert_eq!(fs::read_dir(&layer).unwrap().count(), 0);
+        assert!(data.iter().all(|file| file.exists()));
     }
 
     #[test]

@@ -10,9 +10,10 @@ use super::remote_disk;
 use super::shared::Shared;
 use pannier_isolation::disk_quota::Project;
 use pannier_model::AllocId;
+use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind::DISK_LOST_MESSAGE;
 use pannier_rpc::Assignment;
-use pannier_runtime::driver::EventSink;
+use pannier_runtime::driver::{EventSink, LaunchEvent};
 use pannier_util::blocking;
 
 /// The type of the event for data that does not arrive.
@@ -35,7 +36,8 @@ pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, ev
     if is_sticky(assignment) {
         let (kept, to, own) = (KeptDisks::of(&shared.config), dirs.clone(), assignment.clone());
         if let Err(error) = pannier_util::blocking::run(move || kept.hand_over(&to, &own)).await.flatten() {
-            events.send_as(MIGRATION_FAILED, format!("{DISK_LOST_MESSAGE} that the node has kept: {error}"));
+            let message = format!("{DISK_LOST_MESSAGE} that the node has kept: {error}");
+            events.record(LaunchEvent::new(MIGRATION_FAILED, message).with_cause(EventCause::StickyDiskLost));
         }
     }
     if shared.config.enforce_ephemeral_disk
@@ -86,7 +88,8 @@ async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, even
     };
     if let Err(reason) = inherited {
         tracing::warn!(%predecessor, reason, "cannot get the data of the earlier allocation: its replacement starts without it");
-        events.send_as(MIGRATION_FAILED, format!("{DISK_LOST_MESSAGE} of allocation {}: {reason}", predecessor.short()));
+        let message = format!("{DISK_LOST_MESSAGE} of allocation {}: {reason}", predecessor.short());
+        events.record(LaunchEvent::new(MIGRATION_FAILED, message).with_cause(EventCause::StickyDiskLost));
     }
 }
 

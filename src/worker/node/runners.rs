@@ -16,6 +16,7 @@ use super::ephemeral_disk;
 use super::kept_disks::{KeptDisks, instance};
 use super::reboot;
 use super::shared::Shared;
+use pannier_model::event_cause::EventCause;
 use pannier_model::{AllocId, Allocation, Node};
 use pannier_rpc::Assignment;
 use pannier_util::blocking;
@@ -81,7 +82,7 @@ impl Runners {
             match late::pass_on(&runners.shared.config.alloc_root(), &ended, runs) {
                 Ok(warnings) => {
                     for late::Warning { alloc, task, message } in warnings {
-                        runners.send(alloc, AllocMessage::Warn { task, message });
+                        runners.send(alloc, AllocMessage::Warn { task, cause: EventCause::ImageVolumeDiverged, message });
                     }
                 }
                 Err(error) => tracing::warn!(alloc = %ended.allocation.id, %error, "cannot set aside the volumes of the image"),

@@ -16,6 +16,7 @@ use super::exec::{ExecError, ExecRequest, ExecSession};
 use super::launch::{HealthPlan, LaunchPlan};
 use pannier_images::Image;
 use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
+use pannier_model::event_cause::{CAUSE_DETAIL, EventCause};
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::task::LogConfig;
 use pannier_model::{AllocId, ConfigValue, DriverInfo, TaskResources};
@@ -75,6 +76,27 @@ pub struct LaunchEvent {
     pub kind: &'static str,
     /// One line.
     pub message: String,
+    /// Unlike the message, they are not searched for secrets.
+    pub details: Vec<(&'static str, String)>,
+}
+
+impl LaunchEvent {
+    pub fn new(kind: &'static str, message: String) -> Self {
+        Self { kind, message, details: Vec::new() }
+    }
+
+    pub fn warning(kind: &'static str, text: &str) -> Self {
+        Self::new(kind, format!("Warning: {text}")).with_cause(EventCause::Warning)
+    }
+
+    pub fn with_cause(self, cause: EventCause) -> Self {
+        self.with_detail(CAUSE_DETAIL, cause.code().to_owned())
+    }
+
+    pub fn with_detail(mut self, key: &'static str, value: String) -> Self {
+        self.details.push((key, value));
+        self
+    }
 }
 
 type OnEvent = dyn Fn(LaunchEvent) + Send + Sync;
@@ -94,8 +116,16 @@ impl EventSink {
     }
 
     pub fn send_as(&self, kind: &'static str, message: String) {
+        self.record(LaunchEvent::new(kind, message));
+    }
+
+    pub fn warn(&self, kind: &'static str, text: &str) {
+        self.record(LaunchEvent::warning(kind, text));
+    }
+
+    pub fn record(&self, event: LaunchEvent) {
         if let Some(on_event) = &self.0 {
-            on_event(LaunchEvent { kind, message });
+            on_event(event);
         }
     }
 }
@@ -359,6 +389,9 @@ pub struct ExitRecord {
     /// The cause of `oom_killed`. The shims of releases before 0.10 do not tell it.
     #[serde(default)]
     pub oom_limit: Option<MemoryLimit>,
+    /// The shim has killed the task because a lease was revoked. The shims of releases before 0.17 do not tell it.
+    #[serde(default)]
+    pub lease_revoked: bool,
 }
 
 impl ExitRecord {

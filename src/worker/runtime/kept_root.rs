@@ -43,8 +43,13 @@ pub(crate) fn volume(context: &TaskContext, target: &Path) -> io::Result<PathBuf
     Ok(volumes.join(target.to_string_lossy().replace('%', "%25").replace('/', "%2F")))
 }
 
+/// The writable layer of a task between two starts. It contains no volume.
+pub fn layer(alloc_dir: &Path, task: &str) -> PathBuf {
+    directory(alloc_dir).join(task)
+}
+
 fn place(context: &TaskContext) -> PathBuf {
-    directory(&context.alloc_dir).join(&context.task)
+    layer(&context.alloc_dir, &context.task)
 }
 
 /// The file with the digest of the image on top of which the files were written.

@@ -7,6 +7,7 @@ use super::{Conditions, condition};
 use pannier_model::actor::ActorKind;
 use pannier_model::condition::Importance::{Effect, Harmless, Serious};
 use pannier_model::condition::{Condition, ConditionKind, Subject};
+use pannier_model::event_cause::EventCause;
 use pannier_model::follow_image::TagStatus;
 use pannier_model::{DeploymentStatus, Job, JobKey, JobStatus, Task, event_kind};
 use pannier_state::State;
@@ -149,8 +150,7 @@ fn unprotected_data(state: &State, job: &Job) -> Option<Condition> {
     let mut places: BTreeSet<String> = BTreeSet::new();
     for row in state.allocations_of_job(&job.key).filter(|row| !row.is_server_terminal() && !row.is_client_terminal()) {
         for event in row.task_states.values().flat_map(|task| &task.events) {
-            let rest = event.message.strip_prefix(event_kind::IMAGE_VOLUME_MESSAGE);
-            places.extend(rest.and_then(|rest| rest.rsplit_once(": ")).map(|(paths, _)| format!("{} of {}", paths.trim(), row.group)));
+            places.extend(event.unmounted_paths().map(|paths| format!("{paths} of {}", row.group)));
         }
     }
     if places.is_empty() {
@@ -171,9 +171,9 @@ fn lost_data(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
     let (row, event) = state.allocations_of_job(&job.key).find_map(|row| {
         let mut events = row.task_states.values().flat_map(|task| &task.events);
         let is_recent = |time: Timestamp| row.create_index >= job.create_index && now.waited_since(time.max(row.create_time)) < LOSS_SHOWN;
-        Some((row, events.find(|event| is_recent(event.time) && event_kind::reports_lost_data(&event.message))?))
+        Some((row, events.find(|event| is_recent(event.time) && event.reports_lost_data())?))
     })?;
-    let is_lost = event.message.starts_with(event_kind::IMAGE_VOLUME_LOST_MESSAGE);
+    let is_lost = EventCause::of(event) == Some(EventCause::ImageVolumeLost);
     let cause = match is_lost {
         true => format!(
             "{} began empty on {}, because its former node could not send the image's VOLUME. If that node returns, it keeps the files \

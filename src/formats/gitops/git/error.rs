@@ -82,6 +82,13 @@ impl GitError {
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Unreachable(_) | Self::TimedOut { .. } | Self::Throttled)
     }
+
+    pub fn is_throttled(&self) -> bool {
+        match self {
+            Self::SubmoduleFailed { cause, .. } => cause.is_throttled(),
+            other => matches!(other, Self::Throttled),
+        }
+    }
 }
 
 /// Finds the cause in what `git` has printed; its exit code is the same for all. `message` is the part that may be shown, and `scan`

@@ -143,17 +143,22 @@ impl Trial<'_> {
 
 impl Refusal {
     fn of(message: String) -> Self {
-        Self(vec![StepError { message, line: 0 }])
+        Self(vec![StepError { message, line: 0, denied: false }])
+    }
+
+    fn denied(message: String) -> Self {
+        Self(vec![StepError { message, line: 0, denied: true }])
     }
 }
 
 impl From<ApiError> for Refusal {
     fn from(error: ApiError) -> Self {
         match error.missing_capability {
-            Some(missing) if error.message == PERMISSION_DENIED => Self::of(format!("{PERMISSION_DENIED}: this needs {missing}")),
+            Some(missing) if !error.names_capability => Self::denied(format!("{PERMISSION_DENIED}: this needs {missing}")),
+            Some(_) => Self::denied(error.message),
             // Each line is a problem.
             _ if error.status == StatusCode::BAD_REQUEST => {
-                Self(error.message.split('\n').map(|line| StepError { message: line.to_owned(), line: 0 }).collect())
+                Self(error.message.split('\n').map(|line| StepError { message: line.to_owned(), line: 0, denied: false }).collect())
             }
             _ => Self::of(error.message),
         }
@@ -165,6 +170,7 @@ impl From<Vec<Diagnostic>> for Refusal {
         let error = |problem: &Diagnostic| StepError {
             message: crate::jobs::json::line_of(problem),
             line: problem.position.as_ref().map_or(0, |position| position.line),
+            denied: false,
         };
         Self(problems.iter().map(error).collect())
     }

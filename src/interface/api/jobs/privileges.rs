@@ -37,7 +37,7 @@ pub fn require(principal: &Principal, state: &State, job: &Job) -> Result<(), Ap
     };
     let lines: String = missing.iter().map(line).collect();
     let message = format!("{PERMISSION_DENIED}: the job uses more than its submitter may; see `pannier docs security`:{lines}");
-    Err(ApiError { message, ..ApiError::denied_for(first.capability, &first.resource) })
+    Err(ApiError { message, names_capability: true, ..ApiError::denied_for(first.capability, &first.resource) })
 }
 
 /// The same for a stored version. If there is none, the server reports that.

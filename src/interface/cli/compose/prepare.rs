@@ -17,7 +17,7 @@ use pannier_compose::{Jobspec, Nodes, Options, Project, Variable};
 use pannier_jobspec::json::shape::names_node_pool;
 use pannier_jobspec::{Parsed, VariableSources};
 use pannier_model::TaskGroup;
-use pannier_model::event_kind::{IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_MESSAGE};
+use pannier_model::event_cause::EventCause;
 use pannier_model::pushed_image::{pinned_id, short_name};
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job::{JobPlanRequest, JobRegisterRequest, JobSubmission};
@@ -231,8 +231,8 @@ async fn has_lost_volumes(client: &Client, project: &DeployedProject) -> Result<
     let migrated = rows.iter().filter(|row| project.is_step(&row.task_group)).map(|row| row.create_time).max();
     let mut events = rows.iter().filter_map(task).flat_map(|task| &task.events);
     Ok(events.any(|event| match job.stop {
-        true => event.display_message.starts_with(IMAGE_VOLUME_MESSAGE),
-        false => event.display_message.starts_with(IMAGE_VOLUME_LOST_MESSAGE) && Some(event.time) > migrated,
+        true => event.cause() == Some(EventCause::ImageVolumeUnmounted),
+        false => event.cause() == Some(EventCause::ImageVolumeLost) && Some(event.time) > migrated,
     }))
 }
 

@@ -18,6 +18,7 @@ use crate::resolve::JobTarget;
 use crate::wait::stop::StoppingJob;
 use pannier_client::{Client, StopOptions};
 use pannier_compose::Variable;
+use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 use pannier_wire::types::job::{JobRegisterRequest, JobRevertRequest};
@@ -265,7 +266,7 @@ impl Change<'_> {
             return Ok(Restored::Failed(failure));
         }
         let restored = progress::confirm(self.session, &self.jobs).await?;
-        if !matches!(&restored, Restored::Failed(failure) if failure.contains(event_kind::IMAGE_VOLUME_IN_USE_MESSAGE)) {
+        if !matches!(restored, Restored::Failed(_)) || !self.is_image_volume_in_use().await? {
             return Ok(restored);
         }
         for SubmittedJob { job, .. } in std::mem::take(&mut self.jobs) {
@@ -275,6 +276,19 @@ impl Change<'_> {
             self.jobs.push(submitted);
         }
         progress::confirm(self.session, &self.jobs).await
+    }
+
+    /// Whether a new container was refused because it would hide what the old one has written to a `VOLUME` of its image.
+    async fn is_image_volume_in_use(&self) -> anyhow::Result<bool> {
+        for SubmittedJob { job, .. } in &self.jobs {
+            let containers = self.session.client.job_allocations(&job.id, false).await?;
+            let submitted = containers.iter().filter(|container| container.job_version >= job.version);
+            let mut events = submitted.filter_map(task).flat_map(|task| &task.events);
+            if events.any(|event| event.cause() == Some(EventCause::ImageVolumeInUse)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns what was done, for the user.

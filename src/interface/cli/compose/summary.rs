@@ -14,7 +14,7 @@ use crate::style::printable;
 use crate::table::Table;
 use pannier_client::{Client, ClientError};
 use pannier_compose::{Project, Storage, StorageKind, Target};
-use pannier_model::event_kind;
+use pannier_model::event_cause::EventCause;
 use pannier_wire::types::allocation::AllocationListStub;
 
 const DOCKER_VOLUMES: &str = "/var/lib/docker/volumes";
@@ -77,9 +77,9 @@ pub async fn print_notes(
     );
     lines.extend(project.home.iter().map(|(node, _)| format!("The project stays on {node}, which has its directories.")));
     for row in now.iter().filter(|row| before.iter().all(|old| old.id != row.id)) {
-        let is_notable = |text: &&String| text.starts_with("Warning:") || text.starts_with(event_kind::IMAGE_VOLUME_MESSAGE);
-        let messages = task(row).into_iter().flat_map(|task| &task.events).map(|event| &event.display_message).filter(is_notable);
-        lines.extend(messages.map(|text| format!("{}: {text}.", row.task_group)));
+        let events = task(row).into_iter().flat_map(|task| &task.events);
+        let warnings = events.filter(|event| event.cause().is_some_and(EventCause::is_warning));
+        lines.extend(warnings.map(|event| format!("{}: {}.", row.task_group, event.display_message)));
     }
     for row in neighbours(client, project).await?.iter().filter(|row| row.node_name != *node) {
         if client.network_status(&row.node_id).await.is_ok_and(|status| status.phase == "on") {

@@ -113,7 +113,7 @@ async fn fetch_and_read(
             "commit {:.8} is older than the applied commit {:.8}; push a new one, or accept it with `pannier source sync -force {}`",
             checkout.commit.id, applied.id, source.name
         );
-        return Ok(Err(Failure { stage: SyncStage::Commit, message }));
+        return Ok(Err(Failure::new(SyncStage::Commit, &message)));
     }
     let repository = settings.url.trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
     let mut options = Options {
@@ -157,9 +157,7 @@ async fn fetch_and_read(
         content
     });
     Ok(match read.await {
-        Ok(content) if content.directory.has_errors() => {
-            Err(Failure { stage: SyncStage::Read, message: errors(&content.directory.problems) })
-        }
+        Ok(content) if content.directory.has_errors() => Err(Failure::new(SyncStage::Read, &errors(&content.directory.problems))),
         Ok(content) => Ok(content),
         Err(error) => Err(Failure::new(SyncStage::Read, &error)),
     })

@@ -63,7 +63,7 @@ impl Facts<'_> {
         errors.extend(self.empty_volumes(&decision));
         errors.extend(self.unplaced_successors(&decision));
         errors.extend(self.partial_swap(steps, &decision));
-        if errors.is_empty() { Ok(decision) } else { Err(Failure { stage: SyncStage::Plan, message: errors.join("\n") }) }
+        if errors.is_empty() { Ok(decision) } else { Err(Failure::new(SyncStage::Plan, &errors.join("\n"))) }
     }
 
     fn key(&self, id: &str) -> JobKey {

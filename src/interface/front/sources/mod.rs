@@ -31,6 +31,7 @@ use tokio::sync::watch;
 
 use self::poller::Poller;
 use crate::{Forwarder, Protection};
+use pannier_gitops::git::GitError;
 use pannier_model::Text;
 use pannier_model::source::{Source, SyncOptions, SyncStage};
 use pannier_server::Server;
@@ -62,11 +63,17 @@ struct Context {
 struct Failure {
     stage: SyncStage,
     message: String,
+    /// The host has refused a request as one of too many.
+    is_throttled: bool,
 }
 
 impl Failure {
     fn new(stage: SyncStage, message: &dyn std::fmt::Display) -> Self {
-        Self { stage, message: message.to_string() }
+        Self { stage, message: message.to_string(), is_throttled: false }
+    }
+
+    fn of_fetch(error: &GitError) -> Self {
+        Self { is_throttled: error.is_throttled(), ..Self::new(SyncStage::Fetch, error) }
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) struct OwnerApi<'a> {
 
 fn refusal(source: &Source, problem: &str) -> Failure {
     let message = format!("{problem}; `pannier source update {}` gives the source the rights of another token", source.name);
-    Failure { stage: SyncStage::Rights, message }
+    Failure::new(SyncStage::Rights, &message)
 }
 
 /// The owner, if it could still create the source.

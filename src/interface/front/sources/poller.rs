@@ -14,7 +14,6 @@ use super::head::HeadFinder;
 use super::owner::{self, OwnerApi};
 use super::{Context, Failure, current, handover, previews, shortened};
 use crate::forwarding::read_barrier;
-use pannier_api::PERMISSION_DENIED;
 use pannier_auth::Principal;
 use pannier_gitops::apply::{self, Api as _, Method};
 use pannier_gitops::directory::Directory;
@@ -98,7 +97,7 @@ impl Poller {
     async fn poll(&mut self, is_requested: bool, options: SyncOptions) -> Duration {
         let mut progress = Progress { status: self.source.status.clone(), commit: None, again_after: None };
         let outcome = self.sync(&mut progress, is_requested, options).boxed().await;
-        let is_throttled = outcome.as_ref().is_err_and(|failure| failure.message.contains(&GitError::Throttled.to_string()));
+        let is_throttled = outcome.as_ref().is_err_and(|failure| failure.is_throttled);
         self.throttled = if is_throttled { self.throttled.saturating_add(1) } else { 0 };
         let (source, Progress { mut status, commit, again_after }) = (&self.source, progress);
         let earlier = source.status.failure.as_ref();
@@ -131,7 +130,7 @@ impl Poller {
         options.start_empty |= source.settings.preview.is_some();
         let principal = owner::principal(context, source)?;
         let credentials = owner::credentials(context, source, &principal)?;
-        let unfetched = |error: GitError| Failure::new(SyncStage::Fetch, &error);
+        let unfetched = |error: GitError| Failure::of_fetch(&error);
         let remote = Remote { url: source.settings.url.parse().map_err(unfetched)?, credentials, limits: Limits::default() };
         if let Some(settings) = &source.settings.previews {
             let notes = previews::sync(context, source, settings, &remote, is_requested).boxed().await?;
@@ -176,7 +175,7 @@ impl Poller {
         let api = OwnerApi::new(&self.context, source, &id);
         let plan = apply::plan(&api, directory, false, None).boxed().await.map_err(|error| Failure::new(SyncStage::Plan, &error))?;
         if plan.has_errors() {
-            return Err(refused_plan(source, content::errors(&plan.problems)));
+            return Err(refused_plan(source, &plan));
         }
         let steps: Vec<Planned<'_>> =
             plan.steps.iter().filter_map(|step| Some((step, directory.objects.get(step.object)?.digest))).collect();
@@ -323,11 +322,13 @@ pub(super) fn throttled_pause(interval: Duration, polls: u32) -> Duration {
     backoff::doubled(FETCH_RETRY, THROTTLED_RETRY, polls.saturating_sub(1)).max(interval)
 }
 
-fn refused_plan(source: &Source, mut message: String) -> Failure {
-    if source.owner == SourceOwner::WithoutToken && message.contains(PERMISSION_DENIED) {
+fn refused_plan(source: &Source, plan: &apply::Plan) -> Failure {
+    let mut message = content::errors(&plan.problems);
+    let is_denied = plan.steps.iter().flat_map(|step| &step.errors).any(|error| error.denied);
+    if source.owner == SourceOwner::WithoutToken && is_denied {
         message.push_str("\nthe source was created without a token: update it with one, or as root with -address unix://DATA_DIR/api.sock");
     }
-    Failure { stage: SyncStage::Plan, message }
+    Failure::new(SyncStage::Plan, &message)
 }
 
 /// While these stay the same, so does the plan of a commit.

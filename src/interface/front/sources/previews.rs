@@ -126,7 +126,7 @@ pub(super) async fn sync(
     remote: &Remote,
     is_requested: bool,
 ) -> Result<Vec<String>, Failure> {
-    let unfetched = |error: GitError| Failure::new(SyncStage::Fetch, &error);
+    let unfetched = |error: GitError| Failure::of_fetch(&error);
     let mut branches = remote.branches().await.map_err(unfetched)?;
     branches.retain(|name, _| glob::matches(&settings.branches, name));
     let state = context.server.store().load();

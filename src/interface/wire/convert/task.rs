@@ -2,6 +2,7 @@
 
 use super::{strings, time_or_never};
 use crate::types::task::{TaskEvent, TaskState};
+use pannier_model::event_cause::EventCause;
 
 impl From<&pannier_model::TaskState> for TaskState {
     fn from(state: &pannier_model::TaskState) -> Self {
@@ -14,6 +15,12 @@ impl From<&pannier_model::TaskState> for TaskState {
             finished_at: Some(time_or_never(state.finished_at)),
             events: state.events.iter().map(TaskEvent::from).collect(),
         }
+    }
+}
+
+impl TaskEvent {
+    pub fn cause(&self) -> Option<EventCause> {
+        EventCause::of_parts(&self.display_message, |key| self.details.get(key).map(String::as_str))
     }
 }
 

@@ -28,9 +28,7 @@ pub fn outcome(script: &ChangeScript, problem: Option<String>) -> TaskInput {
     let command = script.argv.join(" ");
     match problem {
         Some(problem) if script.fail_on_error => TaskInput::Unhealthy(format!("Template script {command:?} failed: {problem}")),
-        Some(problem) => {
-            TaskInput::Progress(LaunchEvent { kind: event_kind::TEMPLATE, message: format!("Script {command:?} failed: {problem}") })
-        }
-        None => TaskInput::Progress(LaunchEvent { kind: event_kind::TEMPLATE, message: format!("Ran script {command:?}") }),
+        Some(problem) => TaskInput::Progress(LaunchEvent::new(event_kind::TEMPLATE, format!("Script {command:?} failed: {problem}"))),
+        None => TaskInput::Progress(LaunchEvent::new(event_kind::TEMPLATE, format!("Ran script {command:?}"))),
     }
 }

@@ -51,6 +51,8 @@ pub struct TaskView {
     pub stage: Stage,
     /// It ran at least once.
     pub started: bool,
+    /// An earlier run does not count for the order of starts, as after a reboot.
+    pub awaits_start: bool,
     pub failed: bool,
     pub being_killed: bool,
 }
@@ -84,14 +86,30 @@ impl Coordinator {
     /// Decides what to do now. `stop`: why the servers or the node want the allocation to end, if they do. `may_start`: whether waiting
     /// tasks may start. After an agent restart they may not until the servers have answered.
     pub fn decide<'a>(&self, view: impl Fn(&str) -> Option<&'a TaskView>, stop: Option<&KillReason>, may_start: bool) -> Vec<Decision> {
-        let tasks: Vec<(&Member, &TaskView)> =
-            self.members.iter().filter_map(|member| view(&member.name).map(|task| (member, task))).collect();
+        let tasks = self.with_views(view);
         let mut decisions = kills(&tasks, stop);
         if may_start {
             let ending = stop.is_some() || tasks.iter().any(|(_, task)| task.failed);
             decisions.extend(starts(&tasks, ending).into_iter().map(|member| Decision::Start(member.name.clone())));
         }
         decisions
+    }
+
+    /// The finished prestart and poststart tasks that run again after a reboot. They do so only for tasks that will start.
+    pub fn hooks_to_repeat<'a>(&self, view: impl Fn(&str) -> Option<&'a TaskView>, stop: Option<&KillReason>) -> Vec<Text> {
+        let tasks = self.with_views(view);
+        let has_mains = tasks.iter().any(|(member, _)| member.role == Role::Main);
+        let needs_hooks = |role: Role| if has_mains { role == Role::Main } else { role.is_sidecar() };
+        let will_start = tasks.iter().any(|(member, task)| needs_hooks(member.role) && task.stage == Stage::Waiting);
+        if !will_start || !kills(&tasks, stop).is_empty() {
+            return Vec::new();
+        }
+        let hooks = tasks.iter().filter(|(member, _)| matches!(member.role, Role::Prestart | Role::Poststart));
+        hooks.filter(|(_, task)| task.stage == Stage::Dead).map(|(member, _)| member.name.clone()).collect()
+    }
+
+    fn with_views<'a>(&self, view: impl Fn(&str) -> Option<&'a TaskView>) -> Vec<(&Member, &'a TaskView)> {
+        self.members.iter().filter_map(|member| view(&member.name).map(|task| (member, task))).collect()
     }
 
     /// Whether every task has ended. Poststop tasks clean up after the others, so they are not awaited if no task ever ran.
@@ -138,10 +156,10 @@ fn kills(tasks: &[(&Member, &TaskView)], stop: Option<&KillReason>) -> Vec<Decis
 fn starts<'a>(tasks: &[(&'a Member, &TaskView)], ending: bool) -> Vec<&'a Member> {
     let prestart_over = tasks.iter().all(|(member, task)| match member.role {
         Role::Prestart => task.stage == Stage::Dead && !task.failed,
-        Role::PrestartSidecar => task.started,
+        Role::PrestartSidecar => task.started && !task.awaits_start,
         _ => true,
     });
-    let mains_started = tasks.iter().all(|(member, task)| member.role != Role::Main || task.started);
+    let mains_started = tasks.iter().all(|(member, task)| member.role != Role::Main || (task.started && !task.awaits_start));
     let others_dead = tasks.iter().all(|(member, task)| member.role == Role::Poststop || task.stage == Stage::Dead);
     let anything_ran = tasks.iter().any(|(_, task)| task.started);
     tasks

@@ -32,7 +32,7 @@ impl Scene {
             task.lifecycle = hook.map(|hook| Lifecycle { hook, sidecar: name.contains("sidecar") });
             group.tasks.push(task);
         }
-        let waiting = TaskView { stage: Stage::Waiting, started: false, failed: false, being_killed: false };
+        let waiting = TaskView { stage: Stage::Waiting, started: false, awaits_start: false, failed: false, being_killed: false };
         let tasks = names.iter().map(|name| ((*name).into(), waiting.clone())).collect();
         Self { coordinator: Coordinator::new(&group), tasks }
     }
@@ -160,4 +160,29 @@ fn nothing_starts_before_the_servers_were_heard_but_kills_go_on() {
     scene.set("a", Stage::Running).fail("b");
     let decisions = scene.coordinator.decide(|name| scene.tasks.get(name), None, false);
     assert!(matches!(&decisions[..], [Decision::Kill(name, _)] if &**name == "a"));
+}
+
+#[test]
+fn a_reboot_repeats_hooks_only_for_main_tasks_that_will_start() {
+    let repeated = |scene: &Scene, stop: Option<&KillReason>| scene.coordinator.hooks_to_repeat(|name| scene.tasks.get(name), stop);
+    let mut scene = Scene::new(&["prestart", "finished", "main", "poststart", "poststop"]);
+    scene.set("prestart", Stage::Dead).set("finished", Stage::Dead).set("poststart", Stage::Dead);
+    assert_eq!(repeated(&scene, None), [Text::from("prestart"), Text::from("poststart")]);
+    assert!(repeated(&scene, Some(&KillReason::RanTooLong)).is_empty());
+    scene.set("main", Stage::Dead);
+    assert!(repeated(&scene, None).is_empty());
+    scene.set("main", Stage::Waiting).fail("finished");
+    assert!(repeated(&scene, None).is_empty());
+}
+
+#[test]
+fn a_sidecar_of_an_earlier_boot_starts_before_the_main_task() {
+    let mut scene = Scene::new(&["prestart-sidecar", "main", "poststart"]);
+    for task in scene.tasks.values_mut() {
+        task.started = true;
+        task.awaits_start = true;
+    }
+    assert_eq!(scene.decide(None), [Decision::Start("prestart-sidecar".into())]);
+    scene.set("prestart-sidecar", Stage::Running).tasks.get_mut("prestart-sidecar").unwrap().awaits_start = false;
+    assert_eq!(scene.decide(None), [Decision::Start("main".into())]);
 }

@@ -9,11 +9,15 @@ use tracing::Instrument as _;
 
 use super::handle::{AllocMessage, TaskReport};
 use super::runner::AllocRunner;
+use crate::disk_watch;
+use crate::task_runner::event::{has_filled_disk, was_lost};
 use crate::task_runner::launch::{LaunchOutcome, LaunchRequest, launch};
 use crate::task_runner::secrets::TaskSecrets;
 use crate::task_runner::{Control, TaskEffect, TaskInput};
 use pannier_model::Text;
 use pannier_runtime::driver::{EventSink, LaunchEvent, TaskHandle, TaskStats};
+use pannier_util::blocking;
+use pannier_util::errors::OrLog as _;
 
 impl AllocRunner {
     /// Does at once what needs no journal, and notes the rest for [`AllocRunner::settle`].
@@ -110,8 +114,14 @@ impl AllocRunner {
             if let Some(slot) = self.tasks.slots.get_mut(&name) {
                 slot.releasing = Some(released);
             }
+            let frees_space = self.tasks.slots.get(&name).is_some_and(|slot| has_filled_disk(slot.machine.state()));
+            let limit = self.group().map(|group| group.ephemeral_disk.size);
+            let dirs = self.dirs.clone();
             self.work.spawn(async move {
                 handle.release().await;
+                if frees_space && let Some(limit) = limit {
+                    blocking::run(move || disk_watch::free_space(&dirs, &name, limit)).await.or_log();
+                }
                 drop(done);
             });
         }
@@ -144,7 +154,7 @@ impl AllocRunner {
                 predecessors: self.predecessors.clone(),
                 only_prepares: slot.machine.only_prepares(),
                 ran_before: slot.machine.state().started_at.is_some(),
-                was_lost: crate::task_runner::event::was_lost(slot.machine.state()),
+                was_lost: was_lost(slot.machine.state()),
                 secrets: secrets.clone(),
                 events,
                 on_address: {

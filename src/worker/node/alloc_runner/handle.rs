@@ -14,6 +14,7 @@ use crate::error::NodeError;
 use crate::task_runner::Control;
 use crate::task_runner::launch::{LaunchOutcome, TaskFacts};
 use crate::templates::{ChangeAction, ChangeScript};
+use pannier_model::event_cause::EventCause;
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::{AllocClientStatus, AllocId, MebiBytes, TaskState, Text};
 use pannier_rpc::Assignment;
@@ -55,6 +56,7 @@ pub enum AllocMessage {
     /// Add an event to a task.
     Warn {
         task: Text,
+        cause: EventCause,
         message: String,
     },
     /// The anonymous volumes are with this allocation, and not with the direct predecessor.

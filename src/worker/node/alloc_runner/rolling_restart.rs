@@ -174,7 +174,7 @@ impl AllocRunner {
     }
 
     fn note(&mut self, tasks: &[Text], message: &str) {
-        let event = LaunchEvent { kind: event_kind::TEMPLATE, message: message.to_owned() };
+        let event = LaunchEvent::new(event_kind::TEMPLATE, message.to_owned());
         tasks.iter().for_each(|task| self.feed(task, TaskInput::Progress(event.clone())));
     }
 }

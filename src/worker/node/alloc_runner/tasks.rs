@@ -155,7 +155,13 @@ impl TaskSlot {
             Stage::Busy
         };
         let state = self.machine.state();
-        TaskView { stage, started: state.started_at.is_some(), failed: state.failed, being_killed: self.machine.is_being_killed() }
+        TaskView {
+            stage,
+            started: state.started_at.is_some(),
+            awaits_start: event::awaits_start(state),
+            failed: state.failed,
+            being_killed: self.machine.is_being_killed(),
+        }
     }
 }
 

@@ -38,6 +38,10 @@ impl Host for Linux {
         true
     }
 
+    fn boot_id(&self) -> String {
+        pannier_runtime::shim::identity::boot_id()
+    }
+
     fn open_journal(&self, path: PathBuf) -> BoxFuture<'_, Result<(Journal, Vec<JournalledAllocation>), JournalError>> {
         Box::pin(Journal::open(path))
     }

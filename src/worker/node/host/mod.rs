@@ -30,6 +30,9 @@ pub trait Host: Debug + Send + Sync {
     /// Whether tasks are processes. Only those have network namespaces, use the GPUs of this machine, and write logs.
     fn has_processes(&self) -> bool;
 
+    /// A text that changes with each boot of the machine.
+    fn boot_id(&self) -> String;
+
     fn open_journal(&self, path: PathBuf) -> BoxFuture<'_, Result<(Journal, Vec<JournalledAllocation>), JournalError>>;
 
     /// See [`crate::checks::probe::run_probe`].

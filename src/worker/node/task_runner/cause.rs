@@ -1,51 +1,39 @@
-//! The causes of task events that an agent must recognise in the journal after a restart.
-//!
-//! A cause is stored as a code in the details of the event. Earlier releases ignore the code. A new field of the journal's record would
-//! keep them from reading the journal when an upgrade is rolled back.
+//! Stores the causes of task events, and words those of the exits that the node has brought about.
 
 use std::sync::Arc;
 
-use pannier_model::{TaskEvent, event_kind};
+use pannier_model::TaskEvent;
+use pannier_model::event_cause::{CAUSE_DETAIL, EventCause};
 
-/// The key of the code in the details.
-const KEY: &str = "cause";
-
-/// Why the node killed or restarted a task by its own decision.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventCause {
-    DisconnectedTooLong,
+/// Why the node has ended a task's process.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ForcedExit {
+    #[error("it filled the disk, so its node killed it; write less, use a volume, or raise `size` in `ephemeral_disk`")]
+    DiskFilled,
+    #[error("it was killed because its node has lost the lease on its data, which another node may use now")]
+    LeaseRevoked,
+    #[error("it was stopped because it did not work: {0}")]
+    Unhealthy(String),
+    #[error("it was stopped because it ran for longer than `max_run_duration`")]
     RanTooLong,
-    TemplateChanged,
+    #[error("it was stopped because its node did not reach the servers within `stop_on_client_after`")]
+    DisconnectedTooLong,
+    #[error("it was killed because it did not stop in time; let it handle its `kill_signal`, or raise `kill_timeout`")]
+    KillTimeout,
+    #[error("it was killed at once for a requested stop")]
+    KillRequested,
 }
 
-impl EventCause {
-    const ALL: [Self; 3] = [Self::DisconnectedTooLong, Self::RanTooLong, Self::TemplateChanged];
-
-    /// The stored form. It never changes.
-    fn code(self) -> &'static str {
+impl ForcedExit {
+    pub fn cause(&self) -> EventCause {
         match self {
-            Self::DisconnectedTooLong => "stop_on_client_after",
-            Self::RanTooLong => "max_run_duration",
-            Self::TemplateChanged => "template",
-        }
-    }
-
-    pub fn of(event: &TaskEvent) -> Option<Self> {
-        match event.details.get(KEY) {
-            Some(code) => Self::ALL.into_iter().find(|cause| *cause.code() == **code),
-            None => Self::ALL.into_iter().find(|cause| cause.matches_released_text(event)),
-        }
-    }
-
-    /// Releases up to level 4 stored only these sentences. They stay as they are when today's messages are reworded.
-    fn matches_released_text(self, event: &TaskEvent) -> bool {
-        let is_kill_for = |text: &str| event.details.get("kill_reason").is_some_and(|reason| reason.contains(text));
-        match self {
-            Self::DisconnectedTooLong => is_kill_for("the servers were out of reach for too long"),
-            Self::RanTooLong => is_kill_for("it has run for as long as max_run_duration allows"),
-            Self::TemplateChanged => {
-                *event.kind == *event_kind::RESTART_SIGNALED && &*event.message == "Template with change_mode restart re-rendered"
-            }
+            Self::DiskFilled => EventCause::DiskFilled,
+            Self::LeaseRevoked => EventCause::LeaseRevoked,
+            Self::Unhealthy(_) => EventCause::Unhealthy,
+            Self::RanTooLong => EventCause::RanTooLong,
+            Self::DisconnectedTooLong => EventCause::DisconnectedTooLong,
+            Self::KillTimeout => EventCause::KillTimeout,
+            Self::KillRequested => EventCause::KillRequested,
         }
     }
 }
@@ -53,37 +41,7 @@ impl EventCause {
 /// Stores the cause in the event, if there is one.
 pub fn with_cause(mut event: TaskEvent, cause: Option<EventCause>) -> TaskEvent {
     if let Some(cause) = cause {
-        Arc::make_mut(&mut event.body).details.insert(KEY.into(), cause.code().into());
+        Arc::make_mut(&mut event.body).details.insert(CAUSE_DETAIL.into(), cause.code().into());
     }
     event
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::task_runner::event;
-    use pannier_util::clock::Timestamp;
-
-    const AT: Timestamp = Timestamp(0);
-
-    #[test]
-    fn the_code_decides_whatever_the_text_is() {
-        assert_eq!(EventCause::ALL.map(EventCause::code), ["stop_on_client_after", "max_run_duration", "template"]);
-        for cause in EventCause::ALL {
-            assert_eq!(EventCause::of(&with_cause(event::killed(AT, "reworded"), Some(cause))), Some(cause));
-        }
-    }
-
-    #[test]
-    fn events_of_earlier_releases_keep_their_cause() {
-        for (stored, cause) in [
-            (event::killed(AT, "the servers were out of reach for too long"), Some(EventCause::DisconnectedTooLong)),
-            (event::killed(AT, "it has run for as long as max_run_duration allows"), Some(EventCause::RanTooLong)),
-            (event::restart_signaled(AT, "Template with change_mode restart re-rendered"), Some(EventCause::TemplateChanged)),
-            (event::killed(AT, "alloc not needed by the job"), None),
-            (event::restart_signaled(AT, "User requested task to restart"), None),
-        ] {
-            assert_eq!(EventCause::of(&stored), cause, "{stored:?}");
-        }
-    }
 }

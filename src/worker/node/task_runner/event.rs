@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use super::cause::{ForcedExit, with_cause};
 use pannier_model::endpoint::ServiceStatus;
+use pannier_model::event_cause::{CAUSE_DETAIL, EXIT_MESSAGE_DETAIL, EventCause};
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::task_event::{EventBody, TaskEvent, Usual};
-use pannier_model::{TaskState, event_kind};
+use pannier_model::{TaskRunState, TaskState, event_kind};
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
@@ -21,6 +23,8 @@ pub enum FailureKind {
     Setup,
     /// The driver or the launcher.
     Driver,
+    /// See [`EventCause::ImageVolumeInUse`].
+    ImageVolumeInUse,
 }
 
 fn event(kind: &str, at: Timestamp, message: String, details: &[(&str, String)]) -> TaskEvent {
@@ -45,9 +49,9 @@ pub fn started(at: Timestamp) -> TaskEvent {
     TaskEvent::usual(Usual::Started, at)
 }
 
-pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
+pub(super) fn terminated(at: Timestamp, exit: &ExitRecord, forced: Option<&ForcedExit>) -> TaskEvent {
     let mut message = if exit.unknown { "Exit status unknown".to_owned() } else { format!("Exit Code: {}", exit.exit_code) };
-    if exit.signal != 0 {
+    if exit.signal != 0 && forced.is_none() {
         message += &format!(", Signal: {}", exit.signal);
     }
     if exit.oom_killed {
@@ -56,10 +60,16 @@ pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
     let mut details =
         vec![("exit_code", exit.exit_code.to_string()), ("signal", exit.signal.to_string()), ("oom_killed", exit.oom_killed.to_string())];
     details.extend(exit.oom_limit.map(MemoryLimit::detail));
+    if let Some(forced) = forced {
+        message += &format!(", Exit Message: \"{forced}\"");
+        details.push((CAUSE_DETAIL, forced.cause().code().to_owned()));
+        details.push((EXIT_MESSAGE_DETAIL, forced.to_string()));
+    }
     event(event_kind::TERMINATED, at, message, &details)
 }
 
-/// The task was running when the previous agent ended, and is gone. The event has no exit code, so views of the job show its message.
+/// The task is gone since the previous agent ended, or a reboot has undone its earlier run. The event has no exit code, so views of the job
+/// show its message.
 pub fn lost(at: Timestamp, message: &str) -> TaskEvent {
     event(event_kind::TERMINATED, at, message.to_owned(), &[("lost", "true".to_owned())])
 }
@@ -71,8 +81,21 @@ pub fn is_lost(state: &TaskState) -> bool {
 
 /// Whether the task was [`lost`] and has not run since.
 pub fn was_lost(state: &TaskState) -> bool {
-    let last = state.events.iter().rfind(|event| [event_kind::STARTED, event_kind::TERMINATED].contains(&&*event.kind));
-    last.is_some_and(|event| event.details.contains_key("lost"))
+    last_start_or_exit(state).is_some_and(|event| event.details.contains_key("lost"))
+}
+
+/// Whether the task has to start before the tasks that follow it in the lifecycle. Failed starts may have displaced its [`lost`] event.
+pub fn awaits_start(state: &TaskState) -> bool {
+    state.state == TaskRunState::Pending && !state.is_stopped() && (was_lost(state) || last_start_or_exit(state).is_none())
+}
+
+/// Whether the task was killed for the disk, and has not run since.
+pub fn has_filled_disk(state: &TaskState) -> bool {
+    last_start_or_exit(state).and_then(EventCause::of) == Some(EventCause::DiskFilled)
+}
+
+fn last_start_or_exit(state: &TaskState) -> Option<&TaskEvent> {
+    state.events.iter().rfind(|event| [event_kind::STARTED, event_kind::TERMINATED].contains(&&*event.kind))
 }
 
 pub fn restarting(at: Timestamp, delay: Duration, reason: &str, failures: u32) -> TaskEvent {
@@ -122,7 +145,7 @@ pub fn killed(at: Timestamp, reason: &str) -> TaskEvent {
 
 /// An event of another part, such as the progress of an image's download.
 pub fn progress(at: Timestamp, progress: LaunchEvent) -> TaskEvent {
-    event(progress.kind, at, progress.message, &[])
+    event(progress.kind, at, progress.message, &progress.details)
 }
 
 /// The status of the check with this `code` has changed.
@@ -186,7 +209,8 @@ pub fn start_failed(at: Timestamp, kind: FailureKind, problem: &str) -> TaskEven
         FailureKind::Validation => ("Failed Validation", "validation_error"),
         FailureKind::Artifact => ("Failed Artifact Download", "download_error"),
         FailureKind::Setup => ("Setup Failure", "setup_error"),
-        FailureKind::Driver => ("Driver Failure", "driver_error"),
+        FailureKind::Driver | FailureKind::ImageVolumeInUse => ("Driver Failure", "driver_error"),
     };
-    event(name, at, problem.to_owned(), &[(key, problem.to_owned())])
+    let cause = (kind == FailureKind::ImageVolumeInUse).then_some(EventCause::ImageVolumeInUse);
+    with_cause(event(name, at, problem.to_owned(), &[(key, problem.to_owned())]), cause)
 }

@@ -145,7 +145,7 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
     let allocation = &request.assignment.allocation;
     for left in allocation.metrics.left_volumes.iter().filter(|left| left.instance == allocation.index && !request.inherited.initialized())
     {
-        request.events.send_as(pannier_model::event_kind::HOST_VOLUME_LEFT, format!("Warning: {left}"));
+        request.events.warn(pannier_model::event_kind::HOST_VOLUME_LEFT, &left.to_string());
     }
     tokio::select! {
         biased;
@@ -175,7 +175,7 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
         Some(Ok((plan, facts))) => match super::start::start(&request, plan).await {
             Ok(Some(handle)) => return LaunchOutcome::Started(handle, Box::new(facts)),
             Ok(None) => LaunchOutcome::Cancelled,
-            Err(error) => LaunchOutcome::Failed(error.into()),
+            Err(failure) => LaunchOutcome::Failed(failure),
         },
     };
     clean_up(&request).await;

@@ -17,7 +17,7 @@ mod secret_artifacts;
 pub mod secrets;
 mod start;
 
-pub use cause::EventCause;
 pub use machine::{Control, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
+pub use pannier_model::event_cause::EventCause;
 pub use policy::TaskPolicy;
 pub use restart::RestartTracker;

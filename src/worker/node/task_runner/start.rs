@@ -3,13 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::launch::LaunchRequest;
+use super::event::FailureKind;
+use super::launch::{LaunchFailure, LaunchRequest};
 use crate::alloc_dir::AllocDir;
 use crate::anonymous_volumes::remote::{self, FetchError};
 use crate::anonymous_volumes::{late, written};
 use pannier_isolation::plan::MountKind;
+use pannier_model::event_cause::EventCause;
+use pannier_model::event_kind::DRIVER;
 use pannier_model::{AllocId, Task};
-use pannier_runtime::driver::{StartError, TaskHandle};
+use pannier_runtime::driver::{LaunchEvent, TaskHandle};
 use pannier_runtime::kept_root;
 use pannier_runtime::launch::{LaunchKind, LaunchPlan};
 use pannier_runtime::launcher::hooks;
@@ -17,7 +20,7 @@ use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
 
 /// `None`: the request only prepares the task.
-pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Option<Arc<dyn TaskHandle>>, StartError> {
+pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Option<Arc<dyn TaskHandle>>, LaunchFailure> {
     let taken = Box::pin(take_over_volumes(request, &plan)).await;
     if taken.is_err() || request.only_prepares {
         kept_root::save(&plan.run_dir);
@@ -33,16 +36,17 @@ pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Resu
     let handle = request.shared.runtime.launch(&plan).await?;
     made.into_iter().for_each(|made| written::note_filled(&request.dirs, &request.task, made).or_log());
     if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {
-        request.events.send(format!("Warning: a command of `post_start` {error}"));
+        request.events.warn(DRIVER, &format!("a command of `post_start` {error}"));
     }
     Ok(Some(handle))
 }
 
-async fn take_over_volumes(request: &LaunchRequest, plan: &LaunchPlan) -> Result<(), StartError> {
+async fn take_over_volumes(request: &LaunchRequest, plan: &LaunchPlan) -> Result<(), LaunchFailure> {
     let LaunchRequest { shared, assignment, task, dirs, events, predecessors, .. } = request;
     for &older in predecessors.beside.iter().filter(|_| !request.ran_before) {
         late::note_successor(&shared.config.alloc_root(), older, task, &assignment.allocation).or_log();
-        written::require_unwritten(&shared.config, older, task, dirs).await.map_err(StartError::Permanent)?;
+        let unwritten = written::require_unwritten(&shared.config, older, task, dirs).await;
+        unwritten.map_err(|problem| LaunchFailure::permanent(FailureKind::ImageVolumeInUse, problem))?;
     }
     if predecessors.donor.is_some() && !request.ran_before {
         warn_of_hidden_data(request, plan);
@@ -57,10 +61,10 @@ async fn take_over_volumes(request: &LaunchRequest, plan: &LaunchPlan) -> Result
         // Its node may be back when a user starts the task.
         Err(FetchError::Lost { .. }) if request.only_prepares => remote::postpone(dirs, task, Some(source)).or_log(),
         Err(lost @ FetchError::Lost { .. }) => {
-            events.send(lost.to_string());
+            events.record(LaunchEvent::new(DRIVER, lost.to_string()).with_cause(EventCause::ImageVolumeLost));
             remote::postpone(dirs, task, None).or_log();
         }
-        other => other.map_err(|error| StartError::Transient(error.to_string()))?,
+        other => other.map_err(|error| LaunchFailure::transient(FailureKind::Driver, error.to_string()))?,
     }
     Ok(())
 }
@@ -84,9 +88,12 @@ fn warn_of_hidden_data(request: &LaunchRequest, plan: &LaunchPlan) {
     let sources: Vec<&Path> =
         mounts.filter_map(|mount| if let MountKind::Plain { source, .. } = &mount.kind { Some(&**source) } else { None }).collect();
     for target in blocking::in_place(|| written::hidden(&request.dirs, &request.task, &sources)) {
-        request.events.send(format!(
-            "Warning: the data that earlier containers wrote to the image's VOLUME {target} is no longer mounted. It returns if you undo \
+        request.events.warn(
+            DRIVER,
+            &format!(
+                "the data that earlier containers wrote to the image's VOLUME {target} is no longer mounted. It returns if you undo \
              this change; `compose cp` and `volume import` then copy it to a volume"
-        ));
+            ),
+        );
     }
 }

@@ -264,7 +264,7 @@ impl Prepared {
         if !names.is_empty() {
             let (destination, names) = (&self.spec.destination, names.join(", "));
             let advice = "`#` starts a comment, and quotes and blanks are removed. Write NAME={{ .item | toJSON }}";
-            events.send_as(event_kind::TEMPLATE, format!("Warning: {destination} cuts the value of {names}: {advice}"));
+            events.warn(event_kind::TEMPLATE, &format!("{destination} cuts the value of {names}: {advice}"));
         }
     }
 

@@ -220,3 +220,18 @@ async fn users_restart_signal_and_measure_tasks() {
     node.shutdown(true).await;
     assert!(!second.is_running(), "a shutdown that kills has killed");
 }
+
+#[tokio::test]
+async fn a_restart_by_a_user_ends_the_restart_delay() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    let mut job = testing::service_job("web");
+    job.groups[0].restart.delay = Duration::from_secs(500);
+    let web = testing::assignment_of(job);
+    machine.servers.assign(std::slice::from_ref(&web));
+    machine.runtime.running("task").await.exit(1);
+    offline::wait_event(&node, &web, "Task restarting").await;
+    node.restart_task(web.allocation.id, None, false).await.unwrap();
+    offline::until(|| machine.runtime.launched().len() == 2).await;
+    node.shutdown(false).await;
+}

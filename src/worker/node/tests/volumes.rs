@@ -1,6 +1,7 @@
 use super::offline::{lose_power_and_link, until, wait_event};
 use super::*;
 use pannier_model::group::VolumeRequest;
+use pannier_model::task::VolumeMount;
 use pannier_model::volume::{Volume, VolumeStatus};
 use pannier_model::{NodeId, VolumeId};
 use pannier_util::clock::Timestamp;
@@ -49,5 +50,35 @@ async fn a_task_waits_while_its_volume_is_held_or_the_copy_in_use_is_missing() {
     assert!(machine.runtime.launched().is_empty());
     machine.servers.assign_volume(volume);
     machine.reported(&db, AllocClientStatus::Running).await;
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn after_a_reboot_a_poststop_task_does_not_get_a_held_volume() {
+    let machine = Machine::new();
+    let (volume, mut db) = database(&machine);
+    let mut cleanup = testing::task("cleanup");
+    cleanup.lifecycle = Some(Lifecycle { hook: LifecycleHook::Poststop, sidecar: false });
+    cleanup.volume_mounts.push(VolumeMount {
+        volume: "v".into(),
+        destination: "/data".into(),
+        read_only: false,
+        propagation_mode: "".into(),
+    });
+    Arc::make_mut(&mut db.job).groups[0].tasks.push(cleanup);
+    let node = machine.boot().await;
+    machine.servers.assign_volume(volume.clone());
+    machine.servers.assign(std::slice::from_ref(&db));
+    machine.reported(&db, AllocClientStatus::Running).await;
+    node.crash().await;
+    machine.runtime.reboot();
+
+    machine.servers.assign_volume(Volume { is_held: true, ..volume });
+    let node = machine.boot().await;
+    wait_event(&node, &db, "being moved").await;
+    machine.servers.assign(&[stopped(&db)]);
+    let is_refusal = |event: &pannier_model::TaskEvent| event.message.contains("this node has no host volume");
+    until(|| node.task_states(db.allocation.id).unwrap()["cleanup"].events.iter().any(is_refusal)).await;
+    assert_eq!(machine.runtime.launched(), ["task"]);
     node.shutdown(false).await;
 }

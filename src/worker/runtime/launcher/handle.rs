@@ -314,7 +314,7 @@ async fn wait_through_shim(run_dir: &Path) -> Option<ExitRecord> {
 }
 
 pub(super) fn lost() -> ExitRecord {
-    ExitRecord { exit_code: -1, signal: 0, oom_killed: false, finished_at: Timestamp::now(), unknown: true, oom_limit: None }
+    ExitRecord { exit_code: -1, signal: 0, oom_killed: false, finished_at: Timestamp::now(), unknown: true, ..ExitRecord::default() }
 }
 
 /// `SIGHUP` or `HUP` as a number.

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn the_record_is_synced_only_if_the_agent_is_gone_or_late() {
         let (dir, now) = (tempfile::tempdir().unwrap(), Instant::now());
-        let exit = ExitRecord { exit_code: 3, signal: 0, oom_killed: false, finished_at: Timestamp(7), unknown: false, oom_limit: None };
+        let exit =
+            ExitRecord { exit_code: 3, signal: 0, oom_killed: false, finished_at: Timestamp(7), unknown: false, ..ExitRecord::default() };
         let written = ExitFile::write(dir.path(), &exit, now).unwrap();
         assert_eq!(record::read(dir.path(), EXIT_FILE).unwrap(), Some(exit));
         let after = |expects_agent, time| {

@@ -23,6 +23,7 @@ pub struct Fence {
     leases: Vec<(PathBuf, Duration)>,
     due: Duration,
     is_suspended: bool,
+    has_killed: bool,
     /// How many of the next checks with a valid lease send SIGCONT.
     resumptions: u32,
 }
@@ -34,6 +35,7 @@ impl Fence {
             leases: files.iter().map(|file| (file.clone(), Duration::ZERO)).collect(),
             due: Duration::ZERO,
             is_suspended: false,
+            has_killed: false,
             resumptions: if may_be_suspended { RESUMPTIONS } else { 0 },
         }
     }
@@ -45,6 +47,10 @@ impl Fence {
             self.check(task);
         }
         Some(self.due.saturating_sub(lease::now()))
+    }
+
+    pub fn has_killed(&self) -> bool {
+        self.has_killed
     }
 
     fn check(&mut self, task: &Task) {
@@ -60,6 +66,7 @@ impl Fence {
         let has_ended = is_revoked || end <= now;
         if is_revoked {
             task.kill();
+            self.has_killed = true;
         } else if has_ended {
             task.suspend();
             self.resumptions = RESUMPTIONS;

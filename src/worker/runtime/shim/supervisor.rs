@@ -181,6 +181,7 @@ impl Supervisor {
             }
         }
         let mut exit = exit_record(self.task.status().ok().flatten(), self.task.oom_kills(), finished_at);
+        exit.lease_revoked = self.fence.has_killed();
         if exit.oom_killed {
             exit.oom_limit = self.task.reached_limit();
         }
@@ -250,7 +251,14 @@ fn exit_record(status: Option<ExitStatus>, oom_kills: u64, finished_at: Timestam
         None => (-1, 0),
     };
     // If the task exits successfully although the OOM killer ended one of its processes, it does not count as killed.
-    ExitRecord { exit_code, signal, oom_killed: oom_kills > 0 && exit_code != 0, finished_at, unknown: status.is_none(), oom_limit: None }
+    ExitRecord {
+        exit_code,
+        signal,
+        oom_killed: oom_kills > 0 && exit_code != 0,
+        finished_at,
+        unknown: status.is_none(),
+        ..ExitRecord::default()
+    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ impl AllocRunner {
             let mut state = state.clone();
             if state.state == TaskRunState::Running {
                 let message = "The machine is shutting down; the task starts again when it is back".to_owned();
-                state.push(event::progress(now, LaunchEvent { kind: event_kind::KILLING, message }));
+                state.push(event::progress(now, LaunchEvent::new(event_kind::KILLING, message)));
                 state.state = TaskRunState::Pending;
             }
             (name.clone(), state)

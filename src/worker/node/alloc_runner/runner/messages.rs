@@ -9,7 +9,7 @@ use crate::alloc_runner::health::HealthWatcher;
 use crate::error::NodeError;
 use crate::task_runner::event::process_killed;
 use crate::task_runner::launch::LaunchOutcome;
-use crate::task_runner::{Control, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
+use crate::task_runner::{Control, EventCause, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
 use crate::templates::ChangeAction;
 use pannier_model::{Allocation, AllocationUpdate, Job, LifecycleHook, MebiBytes, StopReason, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::Assignment;
@@ -42,8 +42,8 @@ impl AllocRunner {
             AllocMessage::InheritVolumes(donor) => self.predecessors.donor = Some(donor),
             AllocMessage::FetchVolumesFrom(origin) => self.predecessors.origin = Some(origin),
             AllocMessage::RunsBeside(older) => self.predecessors.beside.push(older),
-            AllocMessage::Warn { task, message } => {
-                self.feed(&task, TaskInput::Progress(LaunchEvent { kind: event_kind::DRIVER, message }));
+            AllocMessage::Warn { task, cause, message } => {
+                self.feed(&task, TaskInput::Progress(LaunchEvent::new(event_kind::DRIVER, message).with_cause(cause)));
             }
             AllocMessage::Signal { task, signal, reply } => {
                 let _ = reply.send(self.feed_running(task.as_deref(), &TaskInput::Signal(signal)));
@@ -86,7 +86,7 @@ impl AllocRunner {
         let names: Vec<Text> = group.tasks.iter().filter(is_uninformed).map(|task| task.name.clone()).collect();
         for task in names {
             tracing::warn!(alloc = %self.id(), job = %self.assignment.job.key.id, %task, "{message}");
-            self.feed(&task, TaskInput::Progress(LaunchEvent { kind: event_kind::DRIVER, message: message.to_owned() }));
+            self.feed(&task, TaskInput::Progress(LaunchEvent::new(event_kind::DRIVER, message.to_owned())));
         }
     }
 
@@ -133,8 +133,8 @@ impl AllocRunner {
         let limit = self.shared.config.max_kill_timeout;
         let limited = self.group().into_iter().flat_map(|group| &group.tasks).filter(|task| task.kill_timeout > limit);
         for name in limited.map(|task| task.name.clone()).collect::<Vec<_>>() {
-            let message = format!("Warning: the node's max_kill_timeout shortens kill_timeout to {}", go_duration::format(limit));
-            self.feed(&name, TaskInput::Progress(LaunchEvent { kind: event_kind::DRIVER, message }));
+            let message = format!("the node's max_kill_timeout shortens kill_timeout to {}", go_duration::format(limit));
+            self.feed(&name, TaskInput::Progress(LaunchEvent::warning(event_kind::DRIVER, &message)));
         }
     }
 
@@ -157,10 +157,13 @@ impl AllocRunner {
                 true => format!("The {limit} of the allocation's ephemeral_disk are full: its tasks cannot write more"),
                 false => format!("The allocation takes {used} of the disk, more than the {limit} of its ephemeral_disk{why}"),
             };
-            self.feed(&name, TaskInput::Progress(LaunchEvent { kind: "Disk Resources Exceeded", message }));
+            let event = LaunchEvent::new("Disk Resources Exceeded", message);
             if is_enforced {
+                self.feed(&name, TaskInput::Progress(event.with_cause(EventCause::DiskFilled)));
                 // The end counts as a failure, because nobody requested it.
                 self.execute(&name, vec![TaskEffect::Signal("SIGKILL".to_owned())]);
+            } else {
+                self.feed(&name, TaskInput::Progress(event));
             }
         }
     }
@@ -211,7 +214,7 @@ impl AllocRunner {
         if is_ending {
             return Err(NodeError::Ending(self.id()));
         }
-        if !machines.any(TaskMachine::is_running) {
+        if !machines.any(|machine| machine.is_running() || machine.is_delayed()) {
             return Err(NodeError::NothingRuns(self.id()));
         }
         let names: Vec<Text> = self.tasks.slots.keys().cloned().collect();
@@ -245,7 +248,7 @@ impl AllocRunner {
     fn feed_running(&mut self, task: Option<&str>, input: &TaskInput) -> Result<(), NodeError> {
         let runs = |machine: &TaskMachine| match input {
             TaskInput::Signal(_) => machine.takes_signals(),
-            TaskInput::Restart(_) => machine.is_running() || machine.state().is_stopped(),
+            TaskInput::Restart(_) => machine.is_running() || machine.is_delayed() || machine.state().is_stopped(),
             _ => machine.is_running(),
         };
         let names: Vec<Text> = match task {

@@ -18,11 +18,13 @@ use crate::alloc_runner::tasks::{TaskSlot, Tasks};
 use crate::journal::JournalledAllocation;
 use crate::shared::Shared;
 use crate::task_runner::{EventCause, KillReason, TaskInput, TaskMachine, TaskRecord};
-use pannier_model::{AllocClientStatus, JobType};
+use pannier_model::{AllocClientStatus, JobType, TaskRunState, Text};
 use pannier_rpc::Assignment;
+use pannier_runtime::driver::Recovered;
 use pannier_runtime::shim::identity::boot_id;
 use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
 use pannier_util::clock::SteadyClock;
+use pannier_util::errors::OrLog as _;
 
 impl AllocRunner {
     /// Creates the runner of a new allocation. It starts no task until the allocation is admitted.
@@ -36,27 +38,27 @@ impl AllocRunner {
         (runner, handle)
     }
 
-    /// A runner for a journalled allocation; finds out what became of its tasks.
-    pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation) -> (Self, AllocRunnerHandle) {
+    /// A runner for a journalled allocation; finds out what became of its tasks. `is_new_boot`: the journal is from an earlier boot.
+    pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation, is_new_boot: bool) -> (Self, AllocRunnerHandle) {
         let (mut runner, handle) = Self::build(shared, entry);
         let events = runner.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
         if let Some(reason) = events.filter_map(EventCause::of).find_map(KillReason::of) {
             runner.stop = Some(reason);
         }
-        runner.may_start = matches!(runner.assignment.job.job_type, JobType::System | JobType::SysBatch);
         let found = {
             let runtime = &runner.shared.runtime;
             let slots = runner.tasks.slots.iter();
             let lookups =
                 slots.filter_map(|(name, slot)| Some((name.clone(), slot.run_dir()?.to_owned()))).map(|(name, run_dir)| async move {
-                    let has_rebooted = is_of_earlier_boot(&run_dir);
-                    (name, runtime.recover(&run_dir).await, has_rebooted)
+                    let is_old = is_of_earlier_boot(&run_dir);
+                    (name, runtime.recover(&run_dir).await, is_old)
                 });
             join_all(lookups).await
         };
         let now = runner.clock.now();
         let mut exits = Vec::new();
-        for (name, recovered, has_rebooted) in found {
+        let has_rebooted = runner.has_rebooted(&found, is_new_boot);
+        for (name, recovered, _) in found {
             if let Some(slot) = runner.tasks.slots.get_mut(&name) {
                 let (effects, exit) = slot.recover(recovered, has_rebooted, now, random());
                 match exit {
@@ -74,12 +76,58 @@ impl AllocRunner {
         for (name, exit) in exits {
             runner.feed(&name, TaskInput::Exited(exit));
         }
+        if has_rebooted {
+            runner.restart_lifecycle();
+        }
+        if is_new_boot {
+            // The runner repeats a failed write.
+            runner.journal().await.or_log();
+        }
+        runner.may_start = matches!(runner.assignment.job.job_type, JobType::System | JobType::SysBatch);
         runner.describe_running();
         runner.resume_turn();
         // The agent's start removes the networks of those that are over.
         runner.are_networks_removed = runner.is_over();
         runner.publish();
         (runner, handle)
+    }
+
+    pub fn is_journalled(&self) -> bool {
+        self.tasks.unjournalled().is_empty()
+    }
+
+    /// Decides whether the machine went down under the allocation. `found` has each task, its state, and whether an earlier boot started it.
+    ///
+    /// The tasks count beside `is_new_boot`: earlier releases did not record the boot, and a restarted container keeps its host's boot id.
+    fn has_rebooted(&self, found: &[(Text, Recovered, bool)], is_new_boot: bool) -> bool {
+        let mut has_rebooted = is_new_boot;
+        for (name, recovered, is_old) in found {
+            let was_running = self.tasks.slots.get(name).is_some_and(|slot| slot.machine.state().state == TaskRunState::Running);
+            match recovered {
+                Recovered::Running(_) => return false,
+                Recovered::Exited(..) => has_rebooted |= *is_old,
+                Recovered::Gone => has_rebooted |= *is_old || was_running,
+            }
+        }
+        has_rebooted
+    }
+
+    /// Lets the tasks start in their order again, because a reboot may have undone what the hooks had prepared. Safe to repeat.
+    fn restart_lifecycle(&mut self) {
+        let mut unfinished = Vec::new();
+        for (name, slot) in self.tasks.slots.iter_mut().filter(|(_, slot)| !slot.machine.is_dead()) {
+            // An exit from before the reboot may have led to a restart without a delay.
+            slot.withdraw_launch();
+            unfinished.push(name.clone());
+        }
+        for name in unfinished {
+            self.feed(&name, TaskInput::Rebooted);
+        }
+        let views = self.tasks.views();
+        let hooks = self.coordinator.hooks_to_repeat(|name| views.get(name), self.stop.as_ref());
+        for name in hooks {
+            self.feed(&name, TaskInput::Rebooted);
+        }
     }
 
     pub(super) fn build(shared: Arc<Shared>, entry: JournalledAllocation) -> (Self, AllocRunnerHandle) {

@@ -42,7 +42,7 @@ impl TaskMachine {
             return Vec::new();
         }
         if pauses != self.state.is_paused() {
-            self.state.push(event::progress(now, LaunchEvent { kind, message: message.to_owned() }));
+            self.state.push(event::progress(now, LaunchEvent::new(kind, message.to_owned())));
         }
         vec![TaskEffect::Freeze(pauses)]
     }
@@ -59,7 +59,7 @@ impl TaskMachine {
         match self.phase {
             // The stop follows the launch.
             Phase::Launching => Vec::new(),
-            _ if grace.is_zero() => self.stop(),
+            _ if grace.is_zero() => self.stop(now),
             Phase::Running => self.drain(now),
             _ => Vec::new(),
         }

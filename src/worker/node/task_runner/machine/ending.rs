@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use nix::libc::SIGKILL;
+
 use super::{KillReason, Phase, RestartReason, STOP_RETRY, TaskEffect, TaskMachine};
-use crate::task_runner::cause::with_cause;
+use crate::task_runner::cause::{ForcedExit, with_cause};
 use crate::task_runner::event;
 use crate::task_runner::restart::{Ending, Verdict};
 use pannier_model::TaskRunState;
+use pannier_model::event_cause::EventCause;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 use pannier_util::clock::Timestamp;
 
@@ -18,7 +21,8 @@ impl TaskMachine {
         if !matches!(self.phase, Phase::Running | Phase::Draining { .. } | Phase::ShutdownDelay { .. } | Phase::Stopping { .. }) {
             return Vec::new();
         }
-        self.state.push(event::terminated(now, exit));
+        let forced = self.forced_exit(exit, now);
+        self.state.push(event::terminated(now, exit, forced.as_ref()));
         let mut effects = vec![TaskEffect::Release];
         if self.kill.is_some() {
             effects.extend(self.end_killed(now));
@@ -38,6 +42,32 @@ impl TaskMachine {
             effects.extend(self.after_end(ending, now, random));
         }
         effects
+    }
+
+    /// Finds out whether the node has caused this exit. Its reasons are read from the events, which outlast a restart of the agent.
+    fn forced_exit(&self, exit: &ExitRecord, now: Timestamp) -> Option<ForcedExit> {
+        if exit.oom_killed {
+            return None;
+        }
+        // A container's init process reports the signal as a shell does.
+        let was_killed = exit.signal == SIGKILL || exit.exit_code == 128 + SIGKILL;
+        if was_killed && exit.lease_revoked {
+            return Some(ForcedExit::LeaseRevoked);
+        }
+        for event in self.state.events_of_run() {
+            match EventCause::of(event) {
+                Some(EventCause::DiskFilled) => return Some(ForcedExit::DiskFilled),
+                Some(EventCause::Unhealthy) => return Some(ForcedExit::Unhealthy(event.message.to_string())),
+                Some(EventCause::RanTooLong) => return Some(ForcedExit::RanTooLong),
+                Some(EventCause::DisconnectedTooLong) => return Some(ForcedExit::DisconnectedTooLong),
+                _ => {}
+            }
+        }
+        if !was_killed || !matches!(self.phase, Phase::Stopping { .. }) {
+            return None;
+        }
+        let is_late = self.grace_ends_at.is_some_and(|end| end <= now);
+        Some(if is_late { ForcedExit::KillTimeout } else { ForcedExit::KillRequested })
     }
 
     pub(super) fn on_stop_failed(&mut self, problem: &str, now: Timestamp) -> Vec<TaskEffect> {
@@ -67,7 +97,7 @@ impl TaskMachine {
             Phase::Running => {
                 self.state.push(killing);
                 if skip_shutdown_delay {
-                    return self.stop();
+                    return self.stop(now);
                 }
                 self.note_shutdown_delay(now);
                 // Without servers, nothing can report the end of a drain.
@@ -103,8 +133,8 @@ impl TaskMachine {
             return Vec::new();
         }
         self.is_unhealthy = true;
-        self.state.push(event::restart_signaled(now, reason));
-        self.stop()
+        self.state.push(with_cause(event::restart_signaled(now, reason), Some(EventCause::Unhealthy)));
+        self.stop(now)
     }
 
     pub(super) fn note_shutdown_delay(&mut self, now: Timestamp) {
@@ -127,7 +157,7 @@ impl TaskMachine {
         // During a restart, the event that requested it must stay the last one.
         if self.kill.is_some() {
             let message = "The task still has requests or connections in flight after drain_timeout".to_owned();
-            self.state.push(event::progress(now, LaunchEvent { kind: "Drain Timeout", message }));
+            self.state.push(event::progress(now, LaunchEvent::new("Drain Timeout", message)));
         }
         self.stop_after_delay(now)
     }
@@ -136,16 +166,18 @@ impl TaskMachine {
     pub(super) fn stop_after_delay(&mut self, now: Timestamp) -> Vec<TaskEffect> {
         let delay = self.policy.shutdown_delay;
         if delay.is_zero() {
-            return self.stop();
+            return self.stop(now);
         }
         self.phase = Phase::ShutdownDelay { until: now + delay };
         Vec::new()
     }
 
-    pub(super) fn stop(&mut self) -> Vec<TaskEffect> {
+    pub(super) fn stop(&mut self, now: Timestamp) -> Vec<TaskEffect> {
         self.phase = Phase::Stopping { retry_at: None };
         let signal = if self.requested_grace == Some(Duration::ZERO) { "SIGKILL" } else { self.policy.kill_signal.as_str() };
-        let stop = TaskEffect::Stop { signal: signal.to_owned(), grace: self.requested_grace.unwrap_or(self.policy.kill_timeout) };
+        let grace = self.requested_grace.unwrap_or(self.policy.kill_timeout);
+        self.grace_ends_at = (!grace.is_zero()).then(|| now + grace);
+        let stop = TaskEffect::Stop { signal: signal.to_owned(), grace };
         // A frozen process notices no signal.
         self.state.is_paused().then_some(TaskEffect::Freeze(false)).into_iter().chain([stop]).collect()
     }

@@ -27,6 +27,8 @@ pub enum TaskInput {
     Adopted,
     /// The task was not found after a restart of the agent.
     Lost,
+    /// The machine has rebooted. The task waits for its place in the lifecycle again, even if it has ended, unless it was stopped.
+    Rebooted,
     Exited(ExitRecord),
     /// An event to record, such as the progress of a launch.
     Progress(LaunchEvent),

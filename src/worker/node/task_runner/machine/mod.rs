@@ -73,6 +73,8 @@ pub struct TaskMachine {
     requested_grace: Option<Duration>,
     /// Whether the task was stopped by [`TaskInput::Unhealthy`]. Its end counts as a failure.
     is_unhealthy: bool,
+    /// When the stop in progress kills the task. `None` if it gives the task no time.
+    grace_ends_at: Option<Timestamp>,
     /// See [`Self::inherit`].
     inherited: Option<Box<TaskState>>,
 }
@@ -105,6 +107,7 @@ impl TaskMachine {
             starts_over: false,
             requested_grace: None,
             is_unhealthy: false,
+            grace_ends_at: None,
             inherited: None,
         }
     }
@@ -128,6 +131,11 @@ impl TaskMachine {
 
     pub fn is_waiting(&self) -> bool {
         self.phase == Phase::Waiting
+    }
+
+    /// Whether the task waits in its restart delay.
+    pub fn is_delayed(&self) -> bool {
+        matches!(self.phase, Phase::Delayed { .. })
     }
 
     pub fn is_running(&self) -> bool {
@@ -171,6 +179,7 @@ impl TaskMachine {
             TaskInput::LaunchCancelled => self.on_launch_cancelled(now),
             TaskInput::Adopted => self.on_adopted(now),
             TaskInput::Lost => self.on_lost(now),
+            TaskInput::Rebooted => self.on_rebooted(now),
             TaskInput::Exited(exit) => self.on_exited(&exit, now, random),
             TaskInput::StopFailed(problem) => self.on_stop_failed(&problem, now),
             TaskInput::Kill { reason, skip_shutdown_delay } => self.on_kill(reason, skip_shutdown_delay, now),
@@ -212,7 +221,7 @@ impl TaskMachine {
         match self.phase {
             Phase::Delayed { .. } => self.launch(now),
             Phase::Draining { .. } => self.on_drain_timeout(now),
-            _ => self.stop(),
+            _ => self.stop(now),
         }
     }
 }

@@ -37,6 +37,20 @@ impl TaskMachine {
         Vec::new()
     }
 
+    /// Unlike [`Self::await_turn`], this keeps the time of the last start: the task still has its files and its cached data.
+    pub(super) fn on_rebooted(&mut self, now: Timestamp) -> Vec<TaskEffect> {
+        if self.phase == Phase::Stopped {
+            return Vec::new();
+        }
+        self.phase = Phase::Waiting;
+        self.state.state = TaskRunState::Pending;
+        self.state.finished_at = None;
+        if self.state.started_at.is_some() && !event::is_lost(&self.state) {
+            self.state.push(event::lost(now, "Has to run again because the node restarted"));
+        }
+        Vec::new()
+    }
+
     /// The end of a restart delay that began before the agent's restart. The clock may have been set back since.
     pub(super) fn delayed_until(&self, now: Timestamp) -> Option<Timestamp> {
         let delay = event::start_delay(self.state.events.last()?)?;
@@ -49,7 +63,7 @@ impl TaskMachine {
         }
         self.mark_running(now);
         self.state.push(event::started(now));
-        if self.kill.is_some() || self.starts_over || self.requested_grace.is_some() { self.stop() } else { Vec::new() }
+        if self.kill.is_some() || self.starts_over || self.requested_grace.is_some() { self.stop(now) } else { Vec::new() }
     }
 
     pub(super) fn on_adopted(&mut self, now: Timestamp) -> Vec<TaskEffect> {
@@ -61,7 +75,7 @@ impl TaskMachine {
             if self.state.events.last().is_some_and(event::is_restart_signal) {
                 // The former agent was restarting the task.
                 self.restart_requested = Some(RestartReason::User);
-                return self.stop();
+                return self.stop(now);
             }
             if self.state.is_paused() {
                 // The recovery has thawed it.

@@ -6,8 +6,9 @@ use super::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine};
 use crate::task_runner::event::FailureKind;
 use crate::task_runner::policy::TaskPolicy;
 use pannier_model::TaskRunState;
+use pannier_model::event_cause::EventCause;
 use pannier_model::policy::{RestartMode, RestartPolicy};
-use pannier_runtime::driver::ExitRecord;
+use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 use pannier_util::clock::Timestamp;
 
 fn policy() -> TaskPolicy {
@@ -312,8 +313,8 @@ fn ended(how: TaskInput, policy: TaskPolicy) -> TaskMachine {
 fn kills_and_restarts_by_the_node_store_their_cause() {
     let kill = |reason| TaskInput::Kill { reason, skip_shutdown_delay: false };
     for (input, stored) in [
-        (kill(KillReason::DisconnectedTooLong), &["stop_on_client_after"; 2][..]),
-        (kill(KillReason::RanTooLong), &["max_run_duration"; 2]),
+        (kill(KillReason::DisconnectedTooLong), &["stop_on_client_after"; 3][..]),
+        (kill(KillReason::RanTooLong), &["max_run_duration"; 3]),
         (TaskInput::Restart(RestartReason::Template), &["template"]),
         (TaskInput::Restart(RestartReason::User), &[]),
     ] {
@@ -323,4 +324,33 @@ fn kills_and_restarts_by_the_node_store_their_cause() {
         let codes: Vec<&str> = task.state().events.iter().filter_map(|event| event.details.get("cause")).map(|code| &**code).collect();
         assert_eq!(codes, stored);
     }
+}
+
+#[test]
+fn an_exit_names_its_signal_only_if_the_node_has_not_sent_it() {
+    let full_disk = LaunchEvent::new("Disk Resources Exceeded", String::new()).with_cause(EventCause::DiskFilled);
+    for (input, lease_revoked, second, cause) in [
+        (TaskInput::Progress(full_disk), false, 3, Some(EventCause::DiskFilled)),
+        (TaskInput::Unhealthy("a check fails".to_owned()), false, 7, Some(EventCause::Unhealthy)),
+        (kill(), false, 7, Some(EventCause::KillTimeout)),
+        (kill(), false, 3, Some(EventCause::KillRequested)),
+        (TaskInput::Tick, true, 3, Some(EventCause::LeaseRevoked)),
+        (TaskInput::Tick, false, 3, None),
+    ] {
+        let mut task = running(policy());
+        task.step(input, at(2), 0);
+        task.step(TaskInput::Exited(ExitRecord { exit_code: 137, signal: 9, lease_revoked, ..ExitRecord::default() }), at(second), 0);
+        let end = task.state().events.iter().find(|event| &*event.kind == "Terminated").unwrap();
+        assert_eq!(EventCause::of(end), cause);
+        assert_eq!(end.message.contains("Signal: 9"), cause.is_none(), "{}", end.message);
+    }
+}
+
+#[test]
+fn a_stopped_task_stays_stopped_after_a_reboot() {
+    let mut task = ended(exit(1), policy());
+    task.step(TaskInput::Control(super::Control::Stop { grace: None }), at(11), 0);
+    task.step(TaskInput::Rebooted, at(20), 0);
+    assert_eq!(task.step(TaskInput::Start, at(21), 0), []);
+    assert!(task.state().is_stopped_on_request());
 }

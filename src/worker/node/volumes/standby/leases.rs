@@ -12,6 +12,7 @@ use super::{peers, report};
 use crate::alloc_runner::AllocMessage;
 use crate::config::NodeConfig;
 use crate::shared::Shared;
+use pannier_model::event_cause::EventCause;
 use pannier_model::standby::{LEASE, StandbyReport};
 use pannier_model::volume_copy::CopyKey;
 use pannier_model::{NodeId, TaskRunState, Volume};
@@ -136,7 +137,7 @@ fn tell_users(shared: &Shared, volume: &Volume) {
         format!("Warning: the task was suspended, because neither the leader nor the standbys of the volume {} answered", volume.name);
     for (_, runner) in shared.volumes.users(volume.id) {
         for (task, _) in runner.view().task_states.into_iter().filter(|(_, state)| state.state == TaskRunState::Running) {
-            runner.send(AllocMessage::Warn { task, message: message.clone() });
+            runner.send(AllocMessage::Warn { task, cause: EventCause::Warning, message: message.clone() });
         }
     }
 }

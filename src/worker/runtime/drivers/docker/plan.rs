@@ -12,13 +12,15 @@ use super::settings::{Limits, Settings};
 use super::volume_settings::FileImages;
 use super::{command, files, health, mounts, places};
 use crate::cgroup::limits::CPU_PERIOD_US;
-use crate::driver::{SandboxContext, StartError, TaskContext, TaskNetwork};
+use crate::driver::{LaunchEvent, SandboxContext, StartError, TaskContext, TaskNetwork};
 use crate::drivers::resources::{cgroup_plan, launch_plan, oom_score_adj};
 use crate::kept_root;
 use crate::launch::{CgroupPlan, LaunchKind, LaunchPlan, ProcessPlan};
 use pannier_images::{Image, ImageConfig};
 use pannier_isolation::Capabilities;
 use pannier_isolation::plan::{IsolationPlan, LinkPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
+use pannier_model::event_cause::{EventCause, PATHS_DETAIL};
+use pannier_model::event_kind::{DRIVER, IMAGE_VOLUME_MESSAGE};
 use pannier_util::builtin::Builtin;
 use pannier_util::signal;
 
@@ -90,7 +92,9 @@ pub fn build(
             true => "data there is kept until the container is removed, but is not backed up".to_owned(),
             false => format!("data there is lost when {end}"),
         };
-        context.events.send(format!("{} {}: {fate}", pannier_model::event_kind::IMAGE_VOLUME_MESSAGE, targets.join(", ")));
+        let paths = targets.join(", ");
+        let event = LaunchEvent::new(DRIVER, format!("{IMAGE_VOLUME_MESSAGE} {paths}: {fate}"));
+        context.events.record(event.with_cause(EventCause::ImageVolumeUnmounted).with_detail(PATHS_DETAIL, paths));
     }
     let wanted = [&settings.mounts[..], &of_image].concat();
     mounts.extend(places::mounts(&wanted, settings.keeps_root, context, node.options, node.store).map_err(permanent)?);

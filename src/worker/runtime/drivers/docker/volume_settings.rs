@@ -14,6 +14,7 @@ use crate::kept_root;
 use pannier_images::Image;
 use pannier_isolation::plan::{MountKind, MountPlan, Propagation};
 use pannier_model::ConfigValue;
+use pannier_model::event_kind::DRIVER;
 use pannier_model::pushed_image::pinned_id;
 
 /// The directory in the first layer of an image that has the files.
@@ -141,7 +142,7 @@ impl VolumeSetting {
             let more = if files.len() > MAX_NAMED { format!(" and {} more", files.len() - MAX_NAMED) } else { String::new() };
             if !files.is_empty() {
                 let (target, names) = (self.target.display(), files[..files.len().min(MAX_NAMED)].join(", "));
-                context.events.send(format!("Warning: the volume at {target} keeps its own version of {names}{more}, {reason}"));
+                context.events.warn(DRIVER, &format!("the volume at {target} keeps its own version of {names}{more}, {reason}"));
             }
         };
         warn(

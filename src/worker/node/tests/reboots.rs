@@ -1,0 +1,72 @@
+//! The order of an allocation's tasks after a reboot.
+
+use super::offline::{until, wait_event};
+use super::*;
+use pannier_model::Task;
+
+/// A service with a prestart and a poststart task, whose restart delay outlasts the test.
+fn service_with_hooks() -> Assignment {
+    let mut job = testing::service_job("web");
+    job.groups[0].restart.delay = Duration::from_secs(500);
+    job.groups[0].disconnect.lost_after = Some(Duration::from_secs(3600));
+    for (name, hook) in [("before", LifecycleHook::Prestart), ("after", LifecycleHook::Poststart)] {
+        job.groups[0].tasks.push(Task { lifecycle: Some(Lifecycle { hook, sidecar: false }), ..testing::task(name) });
+    }
+    testing::assignment_of(job)
+}
+
+async fn finish_hooks(machine: &Machine, node: &NodeHandle, web: &Assignment) {
+    for name in ["before", "after"] {
+        until(|| machine.runtime.find(name).is_some()).await;
+        machine.runtime.running(name).await.exit(0);
+        until(|| node.task_states(web.allocation.id).unwrap()[name].state == TaskRunState::Dead).await;
+    }
+}
+
+#[tokio::test]
+async fn a_reboot_repeats_the_lifecycle_once_although_the_agent_crashes_halfway() {
+    for is_orderly in [false, true] {
+        let machine = Machine::new();
+        let web = service_with_hooks();
+        let node = machine.boot().await;
+        machine.servers.assign(std::slice::from_ref(&web));
+        finish_hooks(&machine, &node, &web).await;
+        if is_orderly {
+            node.halt().await;
+        } else {
+            node.crash().await;
+        }
+        machine.runtime.reboot();
+
+        let node = machine.boot().await;
+        until(|| machine.runtime.find("before").is_some()).await;
+        node.crash().await;
+        let node = machine.boot().await;
+        finish_hooks(&machine, &node, &web).await;
+        assert_eq!(machine.runtime.launched(), ["before", "task", "after"].repeat(2));
+        node.shutdown(false).await;
+    }
+}
+
+#[tokio::test]
+async fn in_a_restart_delay_an_offline_reboot_repeats_the_hooks_and_a_new_agent_does_not() {
+    let machine = Machine::new();
+    let web = service_with_hooks();
+    let node = machine.boot().await;
+    machine.servers.assign(std::slice::from_ref(&web));
+    finish_hooks(&machine, &node, &web).await;
+    machine.runtime.running("task").await.exit(1);
+    wait_event(&node, &web, "Task restarting").await;
+    node.crash().await;
+
+    let node = machine.boot().await;
+    assert_eq!(node.task_states(web.allocation.id).unwrap()["before"].state, TaskRunState::Dead);
+    node.crash().await;
+
+    super::offline::lose_power_and_link(&machine);
+    std::fs::write(machine.dir.path().join("client/boot-id"), "earlier").unwrap();
+    let node = machine.boot().await;
+    finish_hooks(&machine, &node, &web).await;
+    assert_eq!(machine.runtime.launched(), ["before", "task", "after"].repeat(2));
+    node.shutdown(false).await;
+}
