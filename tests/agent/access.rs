@@ -107,7 +107,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/volume/host/register", "DELETE /v1/volume/host/{id}", "PUT /v1/volume/host/{id}/recover", "DELETE /v1/volumes/claim/{id}",
         "PUT /v1/volumes/copy/{id}/adopt", "DELETE /v1/volumes/copy/{id}",
         "PUT /v1/node/{id}/evaluate", "PUT /v1/node/{id}/eligibility", "PUT /v1/node/{id}/drain", "PUT /v1/node/{id}/purge",
-        "GET /v1/node/{id}/maintenance", "PUT DELETE /v1/node/{id}/hold",
+        "GET PUT DELETE /v1/node/{id}/maintenance", "PUT DELETE /v1/node/{id}/hold",
         "PUT /v1/node/pools", "PUT DELETE /v1/node/pool/{name}", "DELETE /v1/evaluations", "PUT /v1/namespace",
         "PUT DELETE /v1/namespace/{name}", "PUT /v1/client/images/pull", "PUT /v1/client/images/import", "PUT /v1/client/images/prune",
         "PUT /v1/client/metadata", "GET PUT /v1/client/gc", "GET PUT /v1/client/allocation/{id}/gc", "PUT /v1/agent/servers",

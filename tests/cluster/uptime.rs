@@ -52,6 +52,12 @@ fn maintenance_moves_volumes_and_changes_nothing_if_a_service_would_suffer() {
     assert!(ledger.nodes()[0] == node && ledger.list("/v1/nodes").iter().all(|row| row["SchedulingEligibility"] == "eligible"));
 
     ledger.must(&["job", "stop", "-detach", "pinned", "sticky"]);
+    // The command is killed after its first line.
+    let line = ledger.cluster.first_line("s1", &["node", "maintenance", node]);
+    assert!(line.contains("when the volumes have moved"), "{line}");
+    let path = format!("/v1/node/{}/maintenance", ledger.cluster.node_id(node));
+    ledger.cluster.wait("the maintenance without its command", |cluster| cluster.get(&path)["Progress"]["Phase"] == "ready");
+    assert_eq!(ledger.nodes()[0], other);
     let report: Value = serde_json::from_str(&ledger.cluster.cli("s1", &["node", "maintenance", "-json", node])).unwrap();
     assert!(report["Ready"] == true && ledger.cluster.running("store")[0]["NodeName"] == other);
     ledger.cluster.cut_power(node);

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use super::alert_requests::{PutAlertChannel, SavedAlertChannel, TestAlertChannel};
 use super::backup_requests::{BackupsChanged, ChangeBackups};
-use super::maintenance_requests::{CheckMaintenance, MaintenanceReport};
+use super::maintenance_requests::{CheckMaintenance, MaintenanceReport, MaintenanceStart, StartMaintenance};
+use super::restart_requests::RestartJob;
 use super::{Command, Rejection, Submission};
 use pannier_model::actor::Actor;
 use pannier_model::ingress_address::FloatingAddress;
 pub use pannier_model::job_report::{DeploymentChange, Registered};
 use pannier_model::rebalance::Rebalance;
+use pannier_model::restart::Restart;
 use pannier_model::signing_key::KeyId;
 use pannier_model::variable::{VariableKey, VariableRequest};
 use pannier_model::volume_move::VolumeMove;
@@ -81,9 +83,11 @@ operations! {
     DrainNode -> NodeChange,
     PurgeNode -> NodeChange,
     CheckMaintenance -> MaintenanceReport,
+    StartMaintenance -> MaintenanceStart,
     MoveVolume -> VolumeMove,
     FailOverVolume -> u64,
     ChangeRebalance -> Rebalance,
+    RestartJob -> Restart,
     ChangeVariable -> u64,
     PutAlertChannel -> SavedAlertChannel,
     TestAlertChannel -> Option<String>,

@@ -28,6 +28,7 @@ use super::volumes::standbys::Standbys;
 use super::volumes::{VolumeConflicts, VolumePurger};
 use crate::garbage::collector::GarbageCollector;
 use crate::jobs::periodic::PeriodicJobs;
+use crate::nodes::maintenance::MaintenanceController;
 use crate::nodes::missed_heartbeats::DownNodes;
 use crate::nodes::suspect_nodes::SuspectNodes;
 use crate::variables::root_keys::RootKeys;
@@ -41,6 +42,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<Drainer>(Arc::clone(server)));
     tasks.spawn(run::<Rebalancer>(Arc::clone(server)));
     tasks.spawn(run::<DownloadCollector>(Arc::clone(server)));
+    tasks.spawn(run::<MaintenanceController>(Arc::clone(server)));
     tasks.spawn(run::<VolumeMover>(Arc::clone(server)));
     tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));

@@ -132,6 +132,8 @@ pub struct Server {
     network: cluster_network::Feed,
     ingress_reports: ingress::Reports,
     volume_usage: volumes::VolumeUsage,
+    /// Orders the starts, steps and ends of maintenances, so that each of them sees the writes of the others.
+    maintenance_turn: tokio::sync::Mutex<()>,
     standbys: Mutex<volumes::standbys::Observed>,
     history: history::History,
     registries: follow_image::Registries,
@@ -166,6 +168,7 @@ impl Server {
             network: Default::default(),
             ingress_reports: Default::default(),
             volume_usage: Default::default(),
+            maintenance_turn: tokio::sync::Mutex::default(),
             standbys: Mutex::default(),
             history: Default::default(),
             registries: Default::default(),

@@ -1,7 +1,6 @@
 //! Passes each request to the function that executes it.
 
 use super::{Server, ServerError};
-use pannier_model::Eligibility;
 use pannier_model::workload_identity::Algorithm;
 use pannier_state::requests::{DeregisterJob, Operation, RetryJob, SetAllocationHealth, StopAllocation};
 
@@ -21,6 +20,7 @@ impl Server {
             }
             Operation::RetryJob(request, responder) => responder.send(Box::pin(self.retry_job(*request)).await?),
             Operation::EvaluateJob(request, responder) => responder.send(self.evaluate_job(request.key, request.force_reschedule).await?),
+            Operation::RestartJob(request, responder) => responder.send(Box::pin(self.restart_job(*request)).await?),
             Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request).await?),
             Operation::RevertJob(request, responder) => responder.send(Box::pin(self.revert_job(*request)).await?),
             Operation::DispatchJob(request, responder) => responder.send(self.dispatch_job(request.key, request.input).await?),
@@ -40,14 +40,13 @@ impl Server {
                 responder.send(self.set_allocation_health(id, healthy, unhealthy).await?);
             }
             Operation::EvaluateNode(request, responder) => responder.send(self.evaluate_node(request.id).await?),
-            Operation::SetNodeEligibility(request, responder) => {
-                responder.send(self.set_node_eligibility(request.id, request.eligibility == Eligibility::Eligible).await?);
-            }
+            Operation::SetNodeEligibility(request, responder) => responder.send(Box::pin(self.request_eligibility(*request)).await?),
             Operation::HoldNode(request, responder) => responder.send(Box::pin(self.hold_node(request.id, request.hold)).await?),
             Operation::SkipWindows(request, responder) => responder.send(Box::pin(self.skip_windows(request.id)).await?),
-            Operation::DrainNode(request, responder) => responder.send(self.drain_node(*request).await?),
+            Operation::DrainNode(request, responder) => responder.send(Box::pin(self.request_drain(*request)).await?),
             Operation::PurgeNode(request, responder) => responder.send(self.purge_node(request.id).await?),
             Operation::CheckMaintenance(request, responder) => responder.send(Box::pin(self.check_maintenance(request.node)).await?),
+            Operation::StartMaintenance(request, responder) => responder.send(Box::pin(self.start_maintenance(*request)).await?),
             Operation::MoveVolume(request, responder) => responder.send(Box::pin(self.move_volume(*request)).await?),
             Operation::FailOverVolume(request, responder) => responder.send(Box::pin(self.fail_over_volume(*request)).await?),
             Operation::ChangeRebalance(request, responder) => responder.send(Box::pin(self.change_rebalance(*request)).await?),

@@ -6,7 +6,7 @@ use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
 use pannier_wire::types::allocation::Allocation;
-use pannier_wire::types::maintenance::NodeMaintenance;
+use pannier_wire::types::maintenance::{MaintenanceCancellation, NodeMaintenance};
 use pannier_wire::types::node::{
     Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeMetaRequest, NodeMetaResponse, NodeUpdateResponse,
 };
@@ -49,6 +49,22 @@ impl Client {
 
     pub async fn node_maintenance(&self, id: &str) -> Result<NodeMaintenance, ClientError> {
         self.fetch(ApiRequest::get(&["node", id, "maintenance"])).await
+    }
+
+    /// Starts a maintenance, or returns the one in progress. `None` if an agent is too old for that.
+    pub async fn start_node_maintenance(&self, id: &str) -> Result<Option<NodeMaintenance>, ClientError> {
+        match self.fetch(ApiRequest::new(Method::PUT, &["node", id, "maintenance"])).await {
+            Err(ClientError::Status { code: 405 | 501, .. }) => Ok(None),
+            response => response.map(Some),
+        }
+    }
+
+    /// Cancels a maintenance that is in progress. An agent that is too old for that cancels nothing.
+    pub async fn cancel_node_maintenance(&self, id: &str) -> Result<MaintenanceCancellation, ClientError> {
+        match self.fetch(ApiRequest::new(Method::DELETE, &["node", id, "maintenance"])).await {
+            Err(ClientError::Status { code: 405, .. }) => Ok(MaintenanceCancellation { cancelled: false }),
+            response => response,
+        }
     }
 
     pub async fn purge_node(&self, id: &str) -> Result<NodeUpdateResponse, ClientError> {

@@ -1,7 +1,6 @@
 //! The context of a request for a page: the state, the viewer and the HTTP API.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -35,14 +34,12 @@ pub struct Site {
     pub staleness: Staleness,
     /// The key for [`PageContext::form_proof`]. It is the same on all servers.
     pub form_key: [u8; 32],
-    /// The nodes that these pages prepare for a maintenance.
-    pub(crate) preparations: Mutex<BTreeMap<pannier_model::NodeId, crate::node_maintenance::Preparation>>,
     pub(crate) failing_jobs: FailingJobs,
 }
 
 impl Site {
     pub fn new(store: Arc<Store>, api: ApiHandler, staleness: Staleness, form_key: [u8; 32]) -> Arc<Self> {
-        Arc::new(Self { store, api, staleness, form_key, preparations: Mutex::default(), failing_jobs: FailingJobs::default() })
+        Arc::new(Self { store, api, staleness, form_key, failing_jobs: FailingJobs::default() })
     }
 }
 

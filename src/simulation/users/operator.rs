@@ -1,4 +1,4 @@
-//! An operator holds or drains a node for a while.
+//! An operator holds or drains a node, or takes it out of service, for a while.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use super::client::{Client, Handler, Outcome, Refusal};
 use crate::os::START_TIME;
 use crate::scenario::NodeAct;
 use crate::world::{Episode, node_id};
-use pannier_model::NodeId;
 use pannier_model::fleet::Hold;
-use pannier_model::node::MAINTENANCE;
-use pannier_state::maintenance_requests::{CheckMaintenance, MaintenanceReport};
+use pannier_model::maintenance::MaintenancePermissions;
+use pannier_model::{NodeId, namespace};
+use pannier_state::maintenance_requests::{MaintenanceStart, StartMaintenance};
 use pannier_state::requests::{Drain, DrainNode, HoldNode};
 
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -35,7 +35,7 @@ pub async fn act(client: Arc<Client>, act: NodeAct, episode: Episode) {
     };
     let is_accepted = if act == NodeAct::Hold {
         // A hold binds the cluster only from its confirmation on.
-        let hold = Hold { reason: "sale".into(), until: START_TIME + DAY };
+        let hold = Hold::new("sale".into(), START_TIME + DAY);
         client.submit(HoldNode { id, hold: Some(hold) }).await.inspect(|_| record()).is_ok()
     } else {
         record();
@@ -52,22 +52,20 @@ pub async fn act(client: Arc<Client>, act: NodeAct, episode: Episode) {
 }
 
 async fn begin_drain(client: &Client, act: NodeAct, node: NodeId) -> Outcome {
-    let mut meta = BTreeMap::new();
     if act == NodeAct::Maintenance {
-        check_maintenance(client, node).await?;
-        meta.insert(MAINTENANCE.into(), "true".into());
+        return start_maintenance(client, node).await;
     }
     let deadline = (act == NodeAct::DrainWithDeadline).then_some(DEADLINE);
-    set_drain(client, node, Some(Drain { deadline, ignore_system_jobs: false, meta })).await
+    set_drain(client, node, Some(Drain { deadline, ignore_system_jobs: false, meta: BTreeMap::new() })).await
 }
 
-/// The command would move volumes first. Here, that is left to the steps of their owners.
-async fn check_maintenance(client: &Client, node: NodeId) -> Result<(), Refusal> {
-    let (sender, is_possible) = watch::channel(false);
-    let receive = move |report: MaintenanceReport| _ = sender.send(report.obstacles.is_empty() && report.volumes.is_empty());
-    client.send(client.prepare(Handler::write(CheckMaintenance { node }, receive))).await?;
-    if *is_possible.borrow() {
-        return Ok(());
+async fn start_maintenance(client: &Client, node: NodeId) -> Outcome {
+    let (sender, is_refused) = watch::channel(false);
+    let receive = move |start: MaintenanceStart| _ = sender.send(!matches!(start, MaintenanceStart::Accepted(_)));
+    let permissions = MaintenancePermissions { accessor: None, namespaces: vec![namespace::DEFAULT.into()], may_hand_over: true };
+    let outcome = client.send(client.prepare(Handler::write(StartMaintenance { node, permissions }, receive))).await;
+    if !*is_refused.borrow() {
+        return outcome;
     }
     let reason = "the cluster needs this node";
     client.context.world().tell(format_args!("  refused: {reason}"));

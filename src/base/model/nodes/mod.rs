@@ -5,6 +5,7 @@ pub mod attributes;
 pub mod boot;
 pub mod device;
 pub mod log_settings;
+pub mod maintenance;
 pub mod metered_link;
 pub mod node;
 pub mod pool;

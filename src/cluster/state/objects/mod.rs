@@ -19,6 +19,7 @@ mod ingress_address;
 mod job_keys;
 mod legacy;
 mod log_settings;
+mod maintenance;
 mod namespace;
 mod node_copies;
 mod node_pool;
@@ -27,6 +28,7 @@ mod one_time_token;
 mod pushed_image;
 mod quota;
 mod rebalance;
+mod restart;
 mod source;
 mod token;
 mod volume;
@@ -83,5 +85,7 @@ define::tables! {
     DnsZones(dns_zones: pannier_model::ingress_address::DnsZone),
     HostMaintenances(host_maintenances: pannier_model::host_maintenance::HostMaintenance),
     AgentUpgrades(agent_upgrades: pannier_model::agent_upgrade::AgentUpgrade),
+    Restarts(restarts: pannier_model::restart::Restart),
+    Maintenances(maintenances: pannier_model::maintenance::Maintenance),
     // The order is stored: add new tables at the end.
 }

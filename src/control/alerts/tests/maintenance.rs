@@ -4,6 +4,7 @@ use super::*;
 use crate::conditions::ServerObservation;
 use pannier_model::group::VolumeRequest;
 use pannier_model::ingress::{Ingress, LISTENERS_ATTRIBUTE};
+use pannier_model::maintenance::{DepartureError, DepartureFailure, Maintenance, MaintenancePermissions, MaintenancePhase};
 use pannier_model::node::{DrainStrategy, MAINTENANCE, NodeEventKind};
 use pannier_model::volume::VolumeStatus;
 use pannier_model::{Eligibility, Node, Volume, VolumeId};
@@ -106,4 +107,15 @@ fn an_ineligible_node_is_missed_if_it_has_the_last_ingress_of_a_route_or_was_not
         kill_node(&mut state);
         assert_eq!(kinds(&state, &Observations::default(), 1)[0], expected, "the other node has {other_listeners}");
     }
+}
+
+#[test]
+fn a_maintenance_is_shown_before_its_drain_and_is_serious_after_a_failure() {
+    let mut state = cluster(&[]);
+    let started = Maintenance::new(NODE, MaintenancePermissions::default(), at(0));
+    state.must(Write::put(started.clone()).into());
+    assert_eq!(kinds(&state, &Observations::default(), 1), ["(node-maintenance)"]);
+    let failure = DepartureFailure { namespace: "default".into(), name: "data".into(), cause: DepartureError::FailoverAbandoned };
+    state.must(Write::put(Maintenance { phase: MaintenancePhase::Failed(failure), ..started }).into());
+    assert_eq!(kinds(&state, &Observations::default(), 1), ["node-maintenance"]);
 }

@@ -7,7 +7,7 @@ mod downloads;
 pub mod heartbeats;
 pub mod link;
 pub(crate) mod link_requests;
-mod maintenance;
+pub(crate) mod maintenance;
 pub(crate) mod missed_heartbeats;
 pub(crate) mod packed_jobs;
 pub(crate) mod polls;

@@ -13,5 +13,7 @@ routes! {
     Delete "/v1/node/{id}/hold" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::end_hold => "End the hold of a node";
     Put "/v1/node/{id}/drain" NodeWrite(Node) Leader [enable] (NodeDrainRequest) -> NodeUpdateResponse = nodes::drain => "Start or stop a drain, which moves a node's allocations to other nodes";
     Get "/v1/node/{id}/maintenance" NodeWrite(Node) Leader -> NodeMaintenance = nodes::maintenance::check => "Tell whether the cluster can do without a node, and what is left to do";
+    Put "/v1/node/{id}/maintenance" NodeWrite(Node) Leader -> NodeMaintenance = nodes::maintenance::start => "Start a maintenance, which moves a node's volumes and allocations away";
+    Delete "/v1/node/{id}/maintenance" NodeWrite(Node) Leader -> MaintenanceCancellation = nodes::maintenance::cancel => "Cancel a maintenance that is in progress, and make the node eligible";
     Put "/v1/node/{id}/purge" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::purge => "Delete a node";
 }

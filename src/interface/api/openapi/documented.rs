@@ -31,7 +31,7 @@ pub use pannier_wire::types::job_result::JobResult;
 pub use pannier_wire::types::job_state::{JobState, JobStatusesRequest};
 pub use pannier_wire::types::login::*;
 pub use pannier_wire::types::logs::{LogCopiesRequest, LogDeletion, LogPage, LogSettings, LogSink, LogSinkRequest};
-pub use pannier_wire::types::maintenance::NodeMaintenance;
+pub use pannier_wire::types::maintenance::{MaintenanceCancellation, NodeMaintenance};
 pub use pannier_wire::types::network::*;
 pub use pannier_wire::types::node::*;
 pub use pannier_wire::types::operator::*;

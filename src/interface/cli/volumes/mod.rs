@@ -17,7 +17,7 @@ mod transfer;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 
-pub use move_volume::{move_all, move_away};
+pub use move_volume::{follow_departure, move_all, move_away};
 
 use super::connection::Session;
 use super::exit::Outcome;

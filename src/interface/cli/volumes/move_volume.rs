@@ -16,6 +16,7 @@ use crate::wait::retry::retry;
 use pannier_client::{Client, VolumeQuery};
 use pannier_util::byte_size::human_size;
 use pannier_util::progress::bar;
+use pannier_wire::types::maintenance::VolumeDeparture;
 use pannier_wire::types::volume_move::{MovePhase, VolumeMove, VolumeMoveRequest};
 
 /// Duration of a blocking query.
@@ -108,6 +109,19 @@ pub async fn move_away(client: &Client, id: &str, as_json: bool) -> anyhow::Resu
         return super::failover::follow(client, &volume.node_id, begun, as_json).await.map(drop);
     }
     conclude(&follow(client, client.move_volume(id, &VolumeMoveRequest::default()).await?, as_json).await?, as_json)
+}
+
+/// Waits for the end of a move or a failover that the maintenance of a node has started.
+pub async fn follow_departure(client: &Client, node_id: &str, departure: &VolumeDeparture, as_json: bool) -> anyhow::Result<()> {
+    let client = &client.in_namespace(&departure.namespace);
+    let Some(number) = departure.move_number else {
+        let volume = retry(|| client.volume(&departure.id, 0)).await?.value;
+        return super::failover::follow(client, node_id, volume, as_json).await.map(drop);
+    };
+    let moves = retry(|| client.await_volume_moves(&departure.id, 0, WAIT)).await?.value;
+    // The servers forget a move a day after its end.
+    let Some(started) = moves.into_iter().find(|known| known.number == number) else { return Ok(()) };
+    conclude(&follow(client, started, as_json).await?, as_json)
 }
 
 /// Prints each phase until the move has ended.

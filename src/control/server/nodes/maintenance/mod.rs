@@ -1,16 +1,29 @@
-//! Decides whether the cluster can do without a node, and what is left to do until then.
+//! Takes nodes out of service; [`pannier_model::maintenance`] has the phases.
+//!
+//! This file decides whether the cluster can do without a node, and what is left to do until then. `step` derives the next step from
+//! that report, and `controller` takes it.
 
+mod controller;
 mod rehearsal;
+mod requests;
+mod step;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::drains::{healthy_from, job_type};
+use crate::drains::job_type;
+use crate::gate::MoveBudgets;
 use crate::snapshots::internal;
+use crate::volumes::moves::stops::Users;
 use crate::{HealthReport, Server, ServerError};
+pub(crate) use controller::MaintenanceController;
 use pannier_model::download::Purpose;
 use pannier_model::ingress_address::{DnsZone, FloatingAddress};
-use pannier_model::{Eligibility, EvalStatus, JobKey, JobType, Node, NodeId, NodeStatus, Text};
+use pannier_model::maintenance::Maintenance;
+use pannier_model::{Allocation, Eligibility, EvalStatus, JobKey, JobType, Node, NodeId, NodeStatus, Text};
+use pannier_scheduler::budget::{Obstacle, Permits};
 use pannier_state::State;
 use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
 use pannier_util::blocking;
@@ -19,27 +32,64 @@ use pannier_util::clock::Timestamp;
 /// The time that a provider usually needs for a change of records.
 const RECORD_CHANGE: Duration = Duration::from_secs(10);
 
+/// What the leader knows beside the state.
+struct Surroundings {
+    servers: HealthReport,
+    leader_name: String,
+    permits: Permits,
+}
+
 impl Server {
     pub(crate) async fn check_maintenance(&self, id: NodeId) -> Result<MaintenanceReport, ServerError> {
+        let servers = self.await_quorum_without(id).await?;
+        self.maintenance_report(id, servers).await
+    }
+
+    /// Gives late servers some time to answer, if the quorum would need them.
+    async fn await_quorum_without(&self, id: NodeId) -> Result<HealthReport, ServerError> {
         let own_name = self.config().name.to_string();
         let keeps_quorum = |servers: &HealthReport| {
             let state = self.store().load();
             state.node(id).is_none_or(|node| quorum_obstacle(&state, node, servers, &own_name).is_none())
         };
-        let servers = self.await_health(keeps_quorum).await?;
+        self.await_health(keeps_quorum).await
+    }
+
+    async fn maintenance_report(&self, id: NodeId, servers: HealthReport) -> Result<MaintenanceReport, ServerError> {
         let state = self.store().load();
         let node = state.node(id).cloned().ok_or_else(|| ServerError::Invalid(vec![format!("there is no node {id}")]))?;
-        let checked = blocking::run(move || {
-            let is_leader = *node.name == *own_name && !state.is_replaced_node(&node);
-            let (mut report, now) = (MaintenanceReport { is_leader, ..Default::default() }, Timestamp::now());
-            report.obstacles.extend(quorum_obstacle(&state, &node, &servers, &own_name));
-            check_ingress(&state, &node, &mut report);
-            rehearsal::run(&state, &node, now, &mut report)?;
-            report.pending = pending(&state, &node, now);
-            Ok(report)
-        });
-        checked.await.map_err(internal)?
+        let surroundings = self.surroundings(servers);
+        blocking::run(move || assess(&state, &node, &surroundings, Timestamp::now())).await.map_err(internal)?
     }
+
+    fn surroundings(&self, servers: HealthReport) -> Surroundings {
+        Surroundings { servers, leader_name: self.config().name.to_string(), permits: self.gate.permits() }
+    }
+}
+
+fn assess(state: &State, node: &Node, surroundings: &Surroundings, now: Timestamp) -> Result<MaintenanceReport, ServerError> {
+    let is_leader = *node.name == *surroundings.leader_name && !state.is_replaced_node(node);
+    let maintenance = state.object::<Maintenance>(&node.id).cloned();
+    let mut report = MaintenanceReport { is_leader, maintenance, ..Default::default() };
+    report.obstacles.extend(quorum_obstacle(state, node, &surroundings.servers, &surroundings.leader_name));
+    check_ingress(state, node, &mut report);
+    rehearsal::run(state, node, now, &mut report)?;
+    let mut budgets = MoveBudgets::new(state, &surroundings.permits, now);
+    report.pending = pending(state, node, &mut budgets, now);
+    if state.active_maintenance(node.id).is_some() {
+        let mut moving = state.volumes_of_node(node.id).filter(|volume| step::departure_of(state, volume).is_some());
+        report.is_move_blocked = moving.any(|volume| Users::of(state, volume).obstacle(&mut budgets).is_some());
+    }
+    Ok(report)
+}
+
+fn is_server_in_maintenance(state: &State, name: &str) -> bool {
+    state.nodes().any(|node| *node.name == *name && state.is_in_maintenance(node))
+}
+
+fn has_to_leave(instance: &Allocation, obstacle: Option<Obstacle>) -> Finding {
+    let reason = obstacle.map_or_else(String::new, |obstacle| format!(", but {obstacle}"));
+    about(&instance.job.key, &instance.group, &format!("has to leave the node{reason}"))
 }
 
 fn general(text: String) -> Finding {
@@ -61,7 +111,7 @@ fn quorum_obstacle(state: &State, node: &Node, servers: &HealthReport, leader: &
         voters.map(|server| (if server.progress.leader { leader } else { &server.progress.name }, server.healthy)).collect();
     let mut absent = Vec::new();
     for (name, is_healthy) in voters.iter().filter(|(name, _)| **name != *node.name) {
-        if state.nodes().any(|other| *other.name == **name && state.maintenance_since(other).is_some()) {
+        if is_server_in_maintenance(state, name) {
             absent.push(format!("{name} is in maintenance: `pannier node maintenance -end {name}`"));
         } else if !is_healthy {
             absent.push(format!("{name} is not healthy: see `pannier server members`"));
@@ -81,7 +131,7 @@ fn check_ingress(state: &State, node: &Node, report: &mut MaintenanceReport) {
     if state.ingress_nodes().all(|other| other.id != node.id) || !state.jobs().any(|job| !job.stop && job.is_routed()) {
         return;
     }
-    let stays = |other: &Node| other.id != node.id && other.status == NodeStatus::Ready && state.maintenance_since(other).is_none();
+    let stays = |other: &Node| other.id != node.id && other.status == NodeStatus::Ready && !state.is_in_maintenance(other);
     let others: Vec<_> = state.ingress_nodes().filter(|other| stays(other)).collect();
     if others.is_empty() {
         report.obstacles.push(general("it has the only ingress; set `ingress { enabled = true }` on another node".to_owned()));
@@ -95,7 +145,7 @@ fn check_ingress(state: &State, node: &Node, report: &mut MaintenanceReport) {
 }
 
 /// The node must be empty, and the services that it had must be healthy on the others.
-fn pending(state: &State, node: &Node, now: Timestamp) -> Vec<Finding> {
+fn pending(state: &State, node: &Node, budgets: &mut MoveBudgets<'_>, now: Timestamp) -> Vec<Finding> {
     let mut pending = Vec::new();
     let mut services: BTreeSet<(&JobKey, &Text)> = BTreeSet::new();
     for row in state.allocations_on_node(node.id) {
@@ -104,20 +154,19 @@ fn pending(state: &State, node: &Node, now: Timestamp) -> Vec<Finding> {
             let failure = download.failure().map(|cause| format!(", which fails: {cause}")).unwrap_or_default();
             pending.push(about(&row.job.key, &row.group, &format!("waits for a download on its next node{failure}")));
         } else if row.occupies() {
-            pending.push(about(
-                &row.job.key,
-                &row.group,
-                if kind == Some(JobType::Batch) { "has to finish" } else { "has to leave the node" },
-            ));
+            pending.push(match kind {
+                Some(JobType::Batch) => about(&row.job.key, &row.group, "has to finish"),
+                Some(JobType::Service) if !row.is_terminal() => has_to_leave(row, budgets.obstacle(row)),
+                _ => has_to_leave(row, None),
+            });
         } else if kind == Some(JobType::Service) {
             services.insert((&row.job.key, &row.group));
         }
     }
     for (key, name) in services {
         let Some(group) = state.job(key).filter(|job| !job.stop).and_then(|job| job.group(name)) else { continue };
-        let migrate = group.migrate.clone().unwrap_or_default();
         let live: Vec<_> = state.allocations_of_job(key).filter(|row| row.group == *name && !row.is_terminal()).collect();
-        let healthy = live.iter().filter(|row| healthy_from(state, row, &migrate, now).is_some_and(|at| at <= now)).count();
+        let healthy = live.iter().filter(|row| state.health_after_move(row, now).is_healthy()).count();
         // The rehearsal has warned of a group that is short of room.
         let lacks_room = state.evaluations_of_job(key).any(|row| row.status == EvalStatus::Blocked);
         let wanted = (group.count as usize).min(if lacks_room { live.len().max(1) } else { usize::MAX });
@@ -151,30 +200,4 @@ fn visitors(state: &State, node: &Node, now: Timestamp) -> Vec<String> {
         }
     }
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use pannier_model::fixtures;
-    use pannier_model::ingress::{Ingress, LISTENERS_ATTRIBUTE};
-    use pannier_state::Command;
-
-    #[test]
-    fn another_ingress_counts_only_if_it_has_the_listener() {
-        for (other_listeners, obstacles) in [("internal,public", 0), ("internal", 1)] {
-            let (mut state, at) = (State::default(), Timestamp(1));
-            for (number, listeners) in [(1, "public"), (2, other_listeners)] {
-                let mut node = fixtures::node(number);
-                node.attributes.insert(LISTENERS_ATTRIBUTE.into(), listeners.into());
-                state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at });
-            }
-            let mut job = fixtures::served_job("default", "shop", None);
-            job.groups[0].services[0].ingress = vec![Ingress { hosts: vec!["shop.test".into()], ..Ingress::default() }];
-            state.register(job, at);
-            let mut report = MaintenanceReport::default();
-            check_ingress(&state, state.node(NodeId(1)).unwrap(), &mut report);
-            assert_eq!(report.obstacles.len(), obstacles, "the other node has {other_listeners}");
-        }
-    }
 }

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::about;
+use super::step::departure_of;
 use crate::drains::{has_replicas, job_type};
 use crate::snapshots::internal;
 use crate::volumes::moves::start::{as_if_moved, new_move, reasons};
 use crate::{ServerError, View, evaluation_of};
 use pannier_model::plan::{Plan, Stop};
 use pannier_model::{
-    AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, EvalTrigger, Job, JobKey, JobStatus, JobType, Node, TaskGroup, Volume,
+    AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, EvalTrigger, Job, JobKey, JobStatus, JobType, Node, NodeId, TaskGroup,
+    Volume,
 };
 use pannier_scheduler::{Scheduler, dry_run};
 use pannier_state::command::Request;
@@ -24,10 +26,15 @@ struct Rehearsal<'a> {
     node: &'a Node,
     now: Timestamp,
     report: &'a mut MaintenanceReport,
+    /// The jobs whose volumes the maintenance is moving now. The move has checked their next node.
+    moving: BTreeSet<JobKey>,
 }
 
 pub(super) fn run(state: &State, node: &Node, now: Timestamp, report: &mut MaintenanceReport) -> Result<(), ServerError> {
-    let mut rehearsal = Rehearsal { state: state.clone(), node, now, report };
+    let mut rehearsal = Rehearsal { state: state.clone(), node, now, report, moving: BTreeSet::new() };
+    for other in state.nodes().filter(|other| other.id != node.id && other.is_placeable() && state.is_in_maintenance(other)) {
+        rehearsal.make_ineligible(other.id)?;
+    }
     rehearsal.move_volumes()?;
     rehearsal.drain()
 }
@@ -45,6 +52,10 @@ impl Rehearsal<'_> {
                 continue;
             }
             let jobs: Vec<_> = before.jobs_of_volume(volume).into_iter().filter(is_wanted).collect();
+            if before.active_maintenance(self.node.id).is_some() && departure_of(&before, volume).is_some() {
+                self.moving.extend(jobs.iter().map(|job| job.key.clone()));
+                continue;
+            }
             match new_move(&self.state, volume, None, self.now) {
                 Ok(planned) => {
                     let together: Vec<_> = planned.volumes.iter().filter_map(|moved| before.volume(moved.id)).collect();
@@ -68,8 +79,9 @@ impl Rehearsal<'_> {
 
     fn drain(&mut self) -> Result<(), ServerError> {
         let (before, node, at) = (self.state.clone(), self.node.id, self.now);
-        self.apply(Command::SetNodeEligibility { node, eligibility: Eligibility::Ineligible, evaluations: Vec::new(), at, event: None })?;
-        let blocked: BTreeSet<JobKey> = self.report.obstacles.iter().filter_map(|finding| finding.job.clone()).collect();
+        self.make_ineligible(node)?;
+        let mut blocked: BTreeSet<JobKey> = self.report.obstacles.iter().filter_map(|finding| finding.job.clone()).collect();
+        blocked.append(&mut self.moving);
         let mut leaving: BTreeMap<&JobKey, Vec<&Arc<Allocation>>> = BTreeMap::new();
         for row in before.allocations_on_node(node).filter(|row| !row.is_terminal() && !blocked.contains(&row.job.key)) {
             if job_type(&before, row) == Some(JobType::Service) {
@@ -121,6 +133,11 @@ impl Rehearsal<'_> {
         let evaluation = evaluation_of(job, EvalTrigger::NodeDrain, self.now);
         let plan = Scheduler::new().process(&View(&self.state), &[Arc::new(evaluation)], random_u128(), self.now);
         self.apply(Command::ApplyPlan { plan: Box::new(plan) })
+    }
+
+    fn make_ineligible(&mut self, node: NodeId) -> Result<(), ServerError> {
+        let at = self.now;
+        self.apply(Command::SetNodeEligibility { node, eligibility: Eligibility::Ineligible, evaluations: Vec::new(), at, event: None })
     }
 
     fn apply(&mut self, command: Command) -> Result<(), ServerError> {

@@ -73,10 +73,14 @@ pub(in crate::volumes) fn in_phase(row: &VolumeMove, phase: MovePhase, now: Time
 
 /// The one write that stores `next`, and gives its volumes what its phase means for them. It is rejected if a row has changed since `state`.
 pub(in crate::volumes) fn write(state: &State, next: &VolumeMove) -> Command {
+    Command::WriteObjects { writes: writes_of(state, next) }
+}
+
+pub(crate) fn writes_of(state: &State, next: &VolumeMove) -> Vec<AnyWrite> {
     let before = state.object::<VolumeMove>(&next.number);
     let mut writes: Vec<AnyWrite> = vec![Write::put(next.clone()).if_index(Some(before.map_or(0, |row| row.modify_index))).into()];
     if before.is_some_and(|row| row.phase == next.phase) {
-        return Command::WriteObjects { writes };
+        return writes;
     }
     // A lock that was lost may belong to another operation by now.
     for volume in volumes(state, next).filter(|volume| before.is_none() || volume.operation == Some(VolumeOperation::Move)) {
@@ -86,7 +90,7 @@ pub(in crate::volumes) fn write(state: &State, next: &VolumeMove) -> Command {
         let changed = Volume { node, copy, operation, is_held, modify_time: next.updated_at, ..Volume::clone(volume) };
         writes.push(Write::put(changed).if_index(Some(volume.modify_index)).into());
     }
-    Command::WriteObjects { writes }
+    writes
 }
 
 /// A node that has left the cluster never cleans up.

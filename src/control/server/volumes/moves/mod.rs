@@ -3,8 +3,9 @@
 //! Each step is one write of the move and its volumes, with check-and-set on all of them. `start` and `decision` are pure; this file
 //! proposes what they return.
 
-pub(super) mod decision;
+pub(crate) mod decision;
 pub(crate) mod start;
+pub(crate) mod stops;
 #[cfg(test)]
 mod tests;
 
@@ -17,14 +18,14 @@ use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::{Server, ServerError, downloads};
 use pannier_model::NodeId;
 use pannier_model::volume_move::{MovePhase, MoveReport, VolumeMove};
-use pannier_state::objects::Write;
+use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::requests::{MoveAction, MoveVolume};
 use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 
 /// How often a request is decided again after another write came between its decision and its own write.
-const ATTEMPTS: usize = 5;
+pub(crate) const ATTEMPTS: usize = 5;
 
 /// The moves for which a node has something to do.
 pub(crate) fn work(state: &State, node: NodeId) -> Vec<Arc<VolumeMove>> {
@@ -35,10 +36,19 @@ pub(crate) fn work(state: &State, node: NodeId) -> Vec<Arc<VolumeMove>> {
 pub(crate) async fn record(server: &Arc<Server>, node: NodeId, report: MoveReport) -> Result<(), ServerError> {
     let (state, now) = (server.store().load(), Timestamp::now());
     let Some(row) = state.object::<VolumeMove>(&report.number) else { return Ok(()) };
-    match blocking::in_place(|| decision::after_report(&state, row, node, report.event, now)) {
-        Some(next) => advance(server, &state, row, next).await,
-        None => Ok(()),
+    let Some(mut next) = blocking::in_place(|| decision::after_report(&state, row, node, report.event, now)) else { return Ok(()) };
+    let stops_users = row.phase == MovePhase::Copying && next.phase == MovePhase::Stopping;
+    if stops_users && state.active_maintenance(row.source).is_some() && stops::permit(server, row.volumes[0].id).await.is_none() {
+        // The target repeats its report. Storing each one keeps the move from timing out.
+        next = VolumeMove { progress: next.progress, ..decision::in_phase(row, MovePhase::Copying, now) };
     }
+    advance(server, &state, row, next).await
+}
+
+/// The writes that cancel a move, if it is active.
+pub(crate) fn cancellation(state: &State, number: u32, now: Timestamp) -> Vec<AnyWrite> {
+    let Some(active) = state.object::<VolumeMove>(&number).filter(|found| found.is_active()) else { return Vec::new() };
+    decision::writes_of(state, &decision::in_phase(active, MovePhase::Cancelled, now))
 }
 
 /// Replaces `row` by `next`. If the state refuses the switch, the move fails, so that the volumes do not stay held.
@@ -56,7 +66,7 @@ async fn advance(server: &Server, state: &State, row: &VolumeMove, mut next: Vol
     Ok(())
 }
 
-fn is_conflict(rejection: &Rejection) -> bool {
+pub(crate) fn is_conflict(rejection: &Rejection) -> bool {
     matches!(rejection, Rejection::ObjectConflict { .. })
 }
 

@@ -141,6 +141,8 @@ fn check_movable(state: &State, volume: &Volume) -> Result<(), String> {
 fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Result<NodeId, String> {
     let mut nodes: Vec<&Arc<Node>> =
         state.nodes().filter(|node| node.is_placeable() && !node.is_suspect && node.id != volumes[0].node).collect();
+    // A node stays eligible while its maintenance moves the volumes.
+    nodes.retain(|node| state.active_maintenance(node.id).is_none());
     nodes.sort_by_cached_key(|node| {
         let used = state.usage_of(node.id).map_or(0, |usage| usage.requested.disk.0);
         Reverse(node.resources.available().disk.0.saturating_sub(used))
@@ -152,7 +154,7 @@ fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Resul
             Err(reason) => _ = first_reason.get_or_insert_with(|| format!("for example, node {:?}: {reason}", node.name)),
         }
     }
-    Err(first_reason.unwrap_or_else(|| "no other node is ready and eligible, and not suspect".to_owned()))
+    Err(first_reason.unwrap_or_else(|| "no other node is ready and eligible, and not suspect or in maintenance".to_owned()))
 }
 
 pub(in crate::volumes) fn check_target(state: &State, volumes: &[&Arc<Volume>], target: &Node, now: Timestamp) -> Result<(), String> {

@@ -17,6 +17,7 @@ use pannier_model::variable::{Items, LockId, RootKey, RootKeyChange, SealedItems
 use pannier_model::{DeploymentId, DeploymentStatus, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, Text, fixtures};
 use pannier_scheduler::{ChangeCounts, DryRun, Explanation};
 use pannier_state::command::{Collected, Request};
+use pannier_state::maintenance_requests::MaintenanceStart;
 use pannier_state::{Command, State, Store, Submission};
 use pannier_util::clock::Timestamp;
 
@@ -123,6 +124,7 @@ impl FakeServer {
             Operation::PurgeNode(request, responder) => {
                 responder.send(self.change_node(Command::PurgeNode { node: request.id, evaluations: Vec::new(), at })?);
             }
+            Operation::StartMaintenance(_, responder) => responder.send(MaintenanceStart::Accepted(Default::default())),
             Operation::CheckMaintenance(_, responder) => responder.send(Default::default()),
             Operation::ChangeRebalance(_, responder) => responder.send(Default::default()),
             Operation::MoveVolume(..) => return Err(ServerError::Internal("this server moves no volumes".to_owned())),

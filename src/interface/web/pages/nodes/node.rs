@@ -7,14 +7,13 @@ use crate::action::{Action, field};
 use crate::charts::{Range, usage};
 use crate::components::{self, Severity};
 use crate::layout;
-use crate::node_maintenance::{self, Preparation};
+use crate::node_maintenance;
 use crate::page_context::PageContext;
 use crate::pages::{events, migrations, nodes};
 use pannier_auth::{Capability, Resource};
-use pannier_model::node::MAINTENANCE;
+use pannier_model::maintenance::Maintenance;
 use pannier_model::{Eligibility, Node};
 use pannier_util::clock::Timestamp;
-use pannier_util::sync::lock;
 use pannier_wire::types::history::GroupBy;
 use pannier_wire::types::volume::HostVolume;
 
@@ -83,28 +82,29 @@ fn facts(node: &Node) -> Markup {
 /// The progress of a maintenance, while the node answers.
 async fn maintenance(context: &PageContext, node: &Node) -> Option<Markup> {
     let card = |severity, heading: &str, note: &str| components::lead(severity, heading, &html! { (note) }, &html! {}, &html! {});
-    if !is_in_maintenance(node) {
-        return Some(match lock(&context.site.preparations).get(&node.id)? {
-            Preparation::Moving => card(Severity::Busy, "Maintenance", "The volumes move to other nodes. Then the node is drained."),
-            Preparation::Failed(problem) => card(Severity::Bad, "The maintenance has not begun", problem),
-        });
+    let is_stored = context.site.store.load().object::<Maintenance>(&node.id).is_some();
+    if !is_stored && !is_in_maintenance(context, node) {
+        return None;
     }
     let report = node_maintenance::report(context, node.id).await.ok().filter(|_| !nodes::is_silent(node))?;
+    if let Some(cause) = report.failure() {
+        return Some(card(Severity::Bad, "The maintenance has failed", cause));
+    }
     let election = report.leader.then(|| "Its server is the leader, so the others will need an election".to_owned());
     let warnings: Vec<String> =
         report.warnings.into_iter().chain(election).chain(["End the maintenance when it is back.".to_owned()]).collect();
+    let mut open = [report.obstacles, report.pending].concat();
+    if open.is_empty() {
+        open.push("the servers take the last steps".to_owned());
+    }
     Some(match report.ready {
         true => card(Severity::Over, "The machine can be switched off", &warnings.join(". ")),
-        false => card(
-            Severity::Busy,
-            "Maintenance",
-            &format!("Do not switch it off yet: {}.", [report.obstacles, report.pending].concat().join("; ")),
-        ),
+        false => card(Severity::Busy, "Maintenance", &format!("Do not switch it off yet: {}.", open.join("; "))),
     })
 }
 
-fn is_in_maintenance(node: &Node) -> bool {
-    node.eligibility != Eligibility::Eligible && node.last_drain.as_ref().is_some_and(|drain| drain.meta.contains_key(MAINTENANCE))
+fn is_in_maintenance(context: &PageContext, node: &Node) -> bool {
+    context.site.store.load().is_in_maintenance(node)
 }
 
 /// What matters now: missing heartbeats, a problem of the machine, or a drain.
@@ -168,7 +168,7 @@ fn actions(context: &PageContext, node: &Node, live: usize) -> Markup {
         } @else if node.site().is_some() {
             (action("hold-node", "Hold…", "Its instances and its agent keep their versions.".to_owned(), "hold -for 24h -reason TEXT", Some(hold)))
         }
-        @if is_in_maintenance(node) {
+        @if is_in_maintenance(context, node) {
             (action("bring-back-node", "End the maintenance…", "The node takes work again, and instances move to even out the load.".to_owned(), "maintenance -end", None))
         } @else if node.drain.is_some() {
             (action("undrain-node", "Cancel the drain…", "The remaining instances stay, and new ones may be placed here again.".to_owned(), "drain -disable", None))

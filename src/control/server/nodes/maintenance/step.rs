@@ -1,0 +1,120 @@
+//! The next step of a maintenance, as a function of the state and the time.
+
+use std::time::Duration;
+
+use crate::ServerError;
+use pannier_model::maintenance::{Departure, DepartureError, DepartureFailure, Maintenance, MaintenancePhase};
+use pannier_model::volume::VolumeOperation;
+use pannier_model::volume_move::{MovePhase, VolumeMove};
+use pannier_model::{Node, Volume, VolumeId};
+use pannier_state::State;
+use pannier_state::maintenance_requests::MaintenanceReport;
+use pannier_util::clock::Timestamp;
+
+/// How long a failed maintenance can be seen.
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A successor that does not lead this long after a transfer has lost the election.
+pub(super) const ELECTION_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) const MAX_TRANSFERS: u32 = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Wait,
+    MoveAway(VolumeId),
+    /// Records a departure that a user, the drain or an interrupted leader has started.
+    Adopt(Departure),
+    Drain,
+    Enter(MaintenancePhase),
+    Delete,
+}
+
+/// Decides what is due. `assess` runs the scheduler, so it is called only if the decision depends on it.
+pub(super) fn step(
+    state: &State,
+    maintenance: &Maintenance,
+    now: Timestamp,
+    assess: impl FnOnce(&Node) -> Result<MaintenanceReport, ServerError>,
+) -> Result<Step, ServerError> {
+    let Some(node) = state.node(maintenance.node) else { return Ok(Step::Delete) };
+    let has_drain_begun = state.maintenance_since(node).is_some();
+    let waited = now.waited_since(maintenance.updated_at);
+    match maintenance.phase {
+        MaintenancePhase::Failed(_) => return Ok(if waited >= KEPT_FOR { Step::Delete } else { Step::Wait }),
+        MaintenancePhase::MovingVolumes if has_drain_begun => return Ok(Step::Enter(MaintenancePhase::Draining)),
+        // Another drain, or another machine, has replaced that of the maintenance.
+        MaintenancePhase::Draining | MaintenancePhase::HandingOver { .. } | MaintenancePhase::Ready if !has_drain_begun => {
+            return Ok(Step::Delete);
+        }
+        MaintenancePhase::Ready => return Ok(Step::Wait),
+        MaintenancePhase::HandingOver { attempts } => {
+            let is_leader = assess(node)?.is_leader;
+            return Ok(if is_leader && waited < ELECTION_WAIT { Step::Wait } else { finish(is_leader, attempts) });
+        }
+        MaintenancePhase::MovingVolumes | MaintenancePhase::Draining => {}
+    }
+    if let Some(failure) = failed_departure(state, maintenance) {
+        return Ok(Step::Enter(MaintenancePhase::Failed(failure)));
+    }
+    let in_progress: Vec<Departure> = state.volumes_of_node(node.id).filter_map(|volume| departure_of(state, volume)).collect();
+    if let Some(first) = in_progress.first() {
+        let is_recorded = maintenance.departures.last().is_some_and(|last| in_progress.contains(last));
+        return Ok(if is_recorded { Step::Wait } else { Step::Adopt(first.clone()) });
+    }
+    Ok(after_report(maintenance, &assess(node)?))
+}
+
+fn after_report(maintenance: &Maintenance, report: &MaintenanceReport) -> Step {
+    let is_draining = maintenance.phase == MaintenancePhase::Draining;
+    // An obstacle that has appeared since the start often passes, as a backup or the restart of a server does.
+    if !is_draining && !report.obstacles.is_empty() {
+        return Step::Wait;
+    }
+    match report.volumes.first() {
+        Some(volume) if maintenance.permissions.namespaces.contains(&volume.namespace) => Step::MoveAway(volume.id),
+        Some(volume) => Step::Enter(MaintenancePhase::Failed(failure_of(volume, DepartureError::Denied))),
+        None if !is_draining => Step::Drain,
+        None if report.is_ready() => finish(report.is_leader && maintenance.permissions.may_hand_over, 0),
+        None => Step::Wait,
+    }
+}
+
+/// Ends the maintenance also if no transfer succeeds: the other servers then hold an election when the machine stops.
+fn finish(has_to_hand_over: bool, attempts: u32) -> Step {
+    if has_to_hand_over && attempts < MAX_TRANSFERS {
+        Step::Enter(MaintenancePhase::HandingOver { attempts: attempts + 1 })
+    } else {
+        Step::Enter(MaintenancePhase::Ready)
+    }
+}
+
+/// The move or the failover that is taking the volume off its node.
+pub(super) fn departure_of(state: &State, volume: &Volume) -> Option<Departure> {
+    let move_number = if volume.operation? == VolumeOperation::Failover {
+        None
+    } else {
+        Some(state.moves_of_volume(volume.id).find(|moving| moving.is_active() && moving.target != volume.node)?.number)
+    };
+    Some(Departure { volume: volume.id, namespace: volume.namespace.clone(), move_number })
+}
+
+/// Why the last departure has ended with the volume still on the node.
+pub(super) fn failed_departure(state: &State, maintenance: &Maintenance) -> Option<DepartureFailure> {
+    let departure = maintenance.departures.last()?;
+    let volume = state.volume(departure.volume).filter(|volume| volume.node == maintenance.node && !volume.is_deleted())?;
+    let cause = match departure.move_number {
+        Some(number) => match &state.object::<VolumeMove>(&number)?.phase {
+            MovePhase::Failed(reason) => DepartureError::MoveFailed(reason.clone()),
+            MovePhase::Cancelled => DepartureError::MoveCancelled,
+            _ => return None,
+        },
+        None if volume.operation == Some(VolumeOperation::Failover) => return None,
+        None => DepartureError::FailoverAbandoned,
+    };
+    Some(failure_of(volume, cause))
+}
+
+fn failure_of(volume: &Volume, cause: DepartureError) -> DepartureFailure {
+    DepartureFailure { namespace: volume.namespace.clone(), name: volume.name.clone(), cause }
+}

@@ -1,0 +1,64 @@
+//! Takes the users of a volume through the gate, before a maintenance stops them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tracing::debug;
+
+use super::start::used_together;
+use crate::Server;
+use crate::drains::job_type;
+use crate::gate::MoveBudgets;
+use pannier_model::{AllocId, Allocation, JobType, Volume, VolumeId};
+use pannier_scheduler::budget::Obstacle;
+use pannier_state::State;
+use pannier_util::clock::Timestamp;
+
+/// The instances of services that stop together when a volume leaves its node.
+pub(crate) struct Users<'a> {
+    state: &'a State,
+    volumes: Vec<&'a Arc<Volume>>,
+    instances: BTreeMap<AllocId, &'a Arc<Allocation>>,
+}
+
+impl<'a> Users<'a> {
+    pub fn of(state: &'a State, volume: &'a Arc<Volume>) -> Self {
+        let volumes = used_together(state, volume);
+        let users = volumes.iter().flat_map(|volume| state.volume_users(volume));
+        let services = users.filter(|user| !user.is_terminal() && job_type(state, user) == Some(JobType::Service));
+        let instances = services.map(|user| (user.id, user)).collect();
+        Self { state, volumes, instances }
+    }
+
+    /// The first instance that may not stop now. The instances can only stop together, so they do not count against each other.
+    pub fn obstacle(&self, budgets: &mut MoveBudgets<'_>) -> Option<(&'a Arc<Allocation>, Obstacle)> {
+        self.instances.values().filter(|user| !self.stops_whole_group(user)).find_map(|user| match budgets.obstacle(user)? {
+            Obstacle::Failed { alloc, .. } if self.instances.contains_key(&alloc) => None,
+            obstacle => Some((*user, obstacle)),
+        })
+    }
+
+    /// Whether no instance of the group can serve during the move. A wait would then protect nothing, and might never end.
+    fn stops_whole_group(&self, user: &Allocation) -> bool {
+        let Some(group) = self.state.job(&user.job.key).and_then(|job| job.group(&user.group)) else { return true };
+        let stopping = self.instances.values().filter(|other| other.job.key == user.job.key && other.group == user.group).count();
+        let is_needed_by_all = |volume: &Volume| {
+            group.volumes.values().any(|request| !request.per_alloc && request.names(&volume.name))
+                && self.state.volumes_named(&volume.namespace, &volume.name).all(|other| other.id == volume.id || other.is_deleted())
+        };
+        stopping >= group.count as usize || self.volumes.iter().any(|volume| is_needed_by_all(volume))
+    }
+}
+
+/// Records permits for all users of the volume, and returns the users. `None` if they have to wait.
+pub(crate) async fn permit(server: &Server, volume: VolumeId) -> Option<Vec<AllocId>> {
+    let passage = server.gate.enter().await;
+    let state = server.store().load();
+    let users = Users::of(&state, state.volume(volume)?);
+    if let Some((user, obstacle)) = users.obstacle(&mut MoveBudgets::new(&state, &passage.permits, Timestamp::now())) {
+        debug!(%volume, alloc = %user.id, %obstacle, "the users of a volume may not stop yet");
+        return None;
+    }
+    server.gate.permit(users.instances.keys().copied());
+    Some(users.instances.into_keys().collect())
+}
