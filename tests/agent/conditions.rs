@@ -174,6 +174,23 @@ fn a_task_that_waits_for_its_restart_is_not_healthy_for_its_dependents() {
 }
 
 #[test]
+fn a_compose_project_tries_again_only_on_request() {
+    let agent = TestAgent::start();
+    let text = service("shop", 1, "exec sleep 1000").replace("auto_revert       = false", "health_check = \"manual\"");
+    agent.cli_ok(&["job", "run", "-detach", &write_job(&agent, "shop", &text.replace("20s", "20m").replace("30s", "30m"))]);
+    let mut request = serde_json::json!({"Job": agent.get("/v1/job/shop")});
+    request["Job"]["Meta"] = serde_json::json!({"compose_project": "shop"});
+    agent.put("/v1/jobs", &request);
+    let deployment = || agent.get("/v1/job/shop/deployment");
+    agent.wait("the deployment", || deployment()["JobVersion"] == 1);
+    agent.cli_ok(&["deployment", "fail", "-detach", deployment()["ID"].as_str().expect("an id")]);
+    for (path, version) in [("/v1/jobs", 1), ("/v1/jobs?retry=true", 2)] {
+        agent.put(path, &request);
+        assert_eq!(agent.get("/v1/job/shop")["Version"], version);
+    }
+}
+
+#[test]
 fn the_same_file_tries_again_after_a_failed_deployment() {
     let agent = TestAgent::start();
     let directory = agent.dir.path().join("jobs");

@@ -308,7 +308,7 @@ fn who_takes_the_last_of_the_disk_is_ended() {
     agent.wait_count("greedy", "failed", 1);
     let events = agent.allocations("greedy")[0]["TaskStates"].to_string();
     assert!(events.contains("and the node's disk is nearly full"), "{events}");
-    assert!(events.contains("it filled the disk"), "{events}");
+    assert!(events.contains("exceeded its disk limit"), "{events}");
     let status = agent.cli_ok(&["job", "status", "greedy"]);
     assert!(!status.contains("signal 9"), "{status}");
     agent.wait("the node to say it", || agent.cli_ok(&["status"]).contains("the disk is nearly full"));

@@ -157,6 +157,7 @@ fn a_cancelled_restart_leaves_the_other_instances_alone() {
     let web = Web::start();
     web.agent.put("/v1/job/web/restart", &serde_json::json!({"ConfirmBatches": true}));
     web.assert_prints(&["job", "restart", "-monitor", "web"], "1 of 3 instances");
+    assert_eq!(web.agent.cli(&["job", "restart", "-monitor", "web"]).status.code(), Some(2));
     web.assert_prints(&["job", "restart", "-continue", "web"], "2 of 3 instances");
     web.assert_prints(&["job", "restart", "-cancel", "web"], "was cancelled");
     assert!(!web.agent.cli(&["job", "restart", "-continue", "web"]).status.success());

@@ -194,7 +194,7 @@ async fn write_job(api: &dyn Api, object: &Object, job: Value, step: &Step, undo
         }
         indexes.insert(path.clone(), index);
     }
-    let response = send(api, put(format!("/v1/jobs?namespace={namespace}"), &registration(object, job, step, &indexes))).await?;
+    let response = send(api, put(format!("/v1/jobs?namespace={namespace}&retry=true"), &registration(object, job, step, &indexes))).await?;
     let evaluation = response["EvalID"].as_str().unwrap_or_default().to_owned();
     Ok(Written { evaluation, job_modify_index: response["JobModifyIndex"].as_u64().unwrap_or_default(), variable_indexes: indexes })
 }

@@ -82,31 +82,19 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
     }
 }
 
-/// Frees the space of a task that was killed for the disk, and has been released. `limit` is the allocation's `ephemeral_disk`. Blocks.
+/// Removes the temporary files of a task that was killed for the disk, and has been released. Blocks.
 ///
-/// Temporary files go first. The rest of a container's writable layer may be of value, so it goes only if it accounts for the excess.
-pub fn free_space(dirs: &AllocDir, task: &str, limit: MebiBytes) {
-    let layer = kept_root::layer(dirs.root(), task);
+/// The rest of a container's writable layer stays, because it may hold a database.
+pub fn free_space(dirs: &AllocDir, task: &str) {
     discard(&dirs.task(task).join("tmp"));
-    discard(&layer.join("tmp"));
-    let in_layer = used(vec![layer.clone()]);
-    let elsewhere = used(vec![dirs.root().to_owned()]);
-    // Both sizes are rounded down.
-    let is_decisive = elsewhere < limit && elsewhere.0 + in_layer.0 >= limit.0;
-    if in_layer > limit || is_decisive {
-        tracing::warn!(path = %layer.display(), size = %in_layer, "removing the files of a container that has filled the disk");
-        // The empty directory makes the next start use the same image.
-        for entry in fs::read_dir(&layer).into_iter().flatten().flatten() {
-            discard(&entry.path());
-        }
-    }
+    discard(&kept_root::layer(dirs.root(), task).join("tmp"));
 }
 
 fn discard(path: &Path) {
     if let Err(error) = remove_tree(path)
         && error.kind() != ErrorKind::NotFound
     {
-        tracing::warn!(path = %path.display(), %error, "cannot remove the files of a task that has filled the disk");
+        tracing::warn!(path = %path.display(), %error, "cannot remove the temporary files of a task");
     }
 }
 
@@ -146,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn temporary_files_go_first_then_the_layer_and_never_data() {
+    fn only_temporary_files_are_removed() {
         let root = tempfile::tempdir().unwrap();
         let dirs = AllocDir::new(root.path(), pannier_model::AllocId(1));
         let layer = kept_root::layer(dirs.root(), "web");
@@ -158,14 +146,10 @@ mod tests {
         let data = [dirs.task("web").join("local"), dirs.shared().join("data"), kept_root::volumes(dirs.root()).join("web")];
         let data = data.map(|directory| write(directory, 1));
         let temporary = [dirs.task("web").join("tmp"), layer.join("tmp")].map(|directory| write(directory, 3 << 20));
-        let settings = write(layer.join("etc"), 1);
-        free_space(&dirs, "web", MebiBytes(2));
+        let database = write(layer.join("var/lib"), 3 << 20);
+        free_space(&dirs, "web");
         assert!(!temporary.iter().any(|file| file.exists()));
-        assert!(settings.exists());
-
-        write(layer.join("var"), 3 << 20);
-        free_space(&dirs, "web", MebiBytes(2));
-        assert_eq!(fs::read_dir(&layer).unwrap().count(), 0);
+        assert!(database.exists());
         assert!(data.iter().all(|file| file.exists()));
     }
 

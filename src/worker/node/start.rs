@@ -23,7 +23,7 @@ use super::identity;
 use super::kept_disks::KeptDisks;
 use super::last_contact::{self, LastContact};
 use super::logs::{LogState, Logs};
-use super::reboot::boot_record::BootRecord;
+use super::reboot::boot_record::{Boot, BootRecord};
 use super::registration::Registration;
 use super::reporter::Reports;
 use super::runners::Runners;
@@ -108,9 +108,8 @@ impl Node {
         let records = entries.iter().flat_map(|entry| entry.tasks.values());
         let known_runs: BTreeSet<PathBuf> = records.filter_map(|record| record.run_dir.clone()).collect();
         let boot = BootRecord::load(&shared.config);
-        let restored =
-            join_all(entries.into_iter().map(|entry| AllocRunner::restore(Arc::clone(&shared), entry, boot.is_new_boot()))).await;
-        if !boot.is_new_boot() || restored.iter().all(|(runner, _)| runner.is_journalled()) {
+        let restored = join_all(entries.into_iter().map(|entry| AllocRunner::restore(Arc::clone(&shared), entry, boot.compare()))).await;
+        if boot.compare() != Boot::New || restored.iter().all(|(runner, _)| runner.is_journalled()) {
             boot.store();
         }
         let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect();

@@ -34,6 +34,16 @@ fn is_parked_by_source(job: &Job) -> bool {
     job.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::Source && actor.commit.is_none())
 }
 
+fn is_compose_project(job: &Job) -> bool {
+    job.meta.contains_key("compose_project")
+}
+
+/// The failed version that registering `job` deploys again. A Compose project needs a retry for that, because commands such as
+/// `compose run` register it unchanged, and must not repeat a failed migration.
+fn redeployed_by<'a>(state: &'a State, job: &Job) -> Option<&'a Job> {
+    state.version_to_redeploy(job).filter(|failed| !is_compose_project(failed))
+}
+
 impl Server {
     /// Registers a job. An unchanged job gets a new version only if its deployment has failed.
     pub async fn register_job(&self, request: RegisterJob) -> Result<Registered, ServerError> {
@@ -51,7 +61,7 @@ impl Server {
             }
             keep(&mut job.groups, &current.groups, request.preserve_counts, request.preserve_resources);
         }
-        if let Some(failed) = state.version_to_redeploy(&job)
+        if let Some(failed) = redeployed_by(&state, &job)
             && enforce_index.is_none_or(|index| index == failed.job_modify_index)
             && !is_parked_by_source(&job)
         {
@@ -229,7 +239,7 @@ impl Server {
         let now = Timestamp::now();
         let mut run =
             if job.has_steps() || state.has_steps(&job.key) { steps::plan(state, job, now) } else { dry_run(&View(state), job, now) };
-        if let Some(failed) = state.version_to_redeploy(job) {
+        if let Some(failed) = redeployed_by(state, job) {
             run.warnings.push(format!(
                 "the job is unchanged, but the deployment of version {} has failed: submitting it tries again",
                 failed.version

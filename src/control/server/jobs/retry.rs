@@ -1,5 +1,6 @@
 //! `job retry`: repeats what has failed or was skipped.
 
+use super::is_compose_project;
 use crate::evaluate::failed_allocations;
 use crate::{Registered, Server, ServerError, check_registration, evaluation_of};
 use pannier_model::{EvalTrigger, JobKey};
@@ -30,6 +31,8 @@ impl Server {
             "only launches other jobs; retry one of its runs"
         } else if job.stop {
             "is stopped; `pannier job start` runs it again"
+        } else if is_compose_project(&job) && state.failed_deployment_of(&job).is_some() {
+            return self.redeploy(&job, submitter, None).await;
         } else if !has_failed {
             "has nothing that failed, so there is nothing to retry"
         } else if !has_steps {

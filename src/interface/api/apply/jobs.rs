@@ -42,6 +42,9 @@ impl Trial<'_> {
             if current.same_specification(&job) && !redeploys {
                 return Ok(());
             }
+            if redeploys && job.meta.contains_key(PROJECT_KEY) {
+                step.warnings.push("the project is unchanged, but its deployment has failed: applying it tries again".to_owned());
+            }
         }
         step.warnings.extend(warnings);
         self.check_registration(&job, step)?;

@@ -7,6 +7,8 @@ use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob, RetryJob};
 use crate::router::is_own_client;
 use crate::{ApiError, audit};
 use pannier_auth::{Capability, Resource};
+use pannier_gitops::plan::PROJECT_KEY;
+use pannier_model::actor::ActorKind;
 use pannier_model::{Job, JobKey};
 use pannier_wire::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
 
@@ -47,21 +49,32 @@ async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> H
         fits
     });
     let key = parsed.job.key.clone();
-    let registered = call
-        .api
-        .server
-        .submit(RegisterJob {
-            job: Job { submitter: call.submitter(), ..parsed.job },
-            submission: submission.map(Into::into),
-            enforce_index: request.enforce_index.then_some(request.job_modify_index),
-            eval_priority: priority(request.eval_priority)?,
-            preserve_counts: request.preserve_counts,
-            preserve_resources: request.preserve_resources,
-        })
-        .await?;
+    let registration = RegisterJob {
+        job: Job { submitter: call.submitter(), ..parsed.job },
+        submission: submission.map(Into::into),
+        enforce_index: request.enforce_index.then_some(request.job_modify_index),
+        eval_priority: priority(request.eval_priority)?,
+        preserve_counts: request.preserve_counts,
+        preserve_resources: request.preserve_resources,
+    };
+    let registered = if call.query.flag("retry", false)? && is_failed_project(call, &registration) {
+        call.api.server.submit(RetryJob { key: key.clone(), force: false, submitter: call.submitter() }).await?
+    } else {
+        call.api.server.submit(registration).await?
+    };
     warnings.extend(call.api.server.store().load().job(&key).and_then(|job| crate::images::follow::missing_digest(job)));
     let response = JobRegisterResponse { warnings: warnings.join("\n"), ..(&registered).into() };
     Ok(audit::with_job(call.written(registered.index, &response)?, &key))
+}
+
+/// Whether the job is an unchanged Compose project whose deployment has failed. A registration would leave it as it is.
+fn is_failed_project(call: &Call, RegisterJob { job, enforce_index, .. }: &RegisterJob) -> bool {
+    // A source names no commit when it submits a job with parked routes, which it does at each poll.
+    let is_poll = job.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::Source && actor.commit.is_none());
+    let state = call.api.server.store().load();
+    !is_poll
+        && job.meta.contains_key(PROJECT_KEY)
+        && state.version_to_redeploy(job).is_some_and(|failed| enforce_index.is_none_or(|index| index == failed.job_modify_index))
 }
 
 /// `DELETE /v1/job/:id`.

@@ -5,14 +5,14 @@ use crate::{apply, jobs, node_requests, services};
 
 routes! {
     Get "/v1/jobs" ListJobs(AnyIn) Server [blocking namespace list meta] -> Vec<JobListStub> = jobs::list::list => "List jobs";
-    Put "/v1/jobs" RegisterJob(Any) Leader [namespace] (JobRegisterRequest) -> JobRegisterResponse = jobs::register::register => "Register a job";
+    Put "/v1/jobs" RegisterJob(Any) Leader [namespace retry] (JobRegisterRequest) -> JobRegisterResponse = jobs::register::register => "Register a job";
     Put "/v1/jobs/parse" ParseJob(Any) Server [diagnostics] (JobParseRequest) -> ApiJob = jobs::parse::parse => "Parse a job's HCL into its JSON";
     Get "/v1/jobs/statuses" ListJobs(AnyIn) Server [blocking namespace list] -> Vec<JobState> = jobs::statuses::statuses => "List the states of jobs and their allocations, the latest change first";
     Put "/v1/jobs/statuses" ListJobs(Any) Server [blocking namespace list] (JobStatusesRequest) -> Vec<JobState> = jobs::statuses::statuses => "List the states of the jobs in the request body";
     Get "/v1/jobs/results" ReadJob(AnyIn) Server [blocking namespace list] -> Vec<JobResult> = jobs::results::list => "List the results of jobs that were garbage-collected soon after their end";
     Put "/v1/validate/job" ReadJob(Any) Server [namespace] (JobValidateRequest) -> JobValidateResponse = jobs::parse::validate => "Check a job without registering it";
     Get "/v1/job/{*id}" ReadJob(Job) Server [blocking namespace] -> ApiJob = jobs::read::read => "Read a job";
-    Put "/v1/job/{*id}" RegisterJob(Any) Leader [namespace] (JobRegisterRequest) -> JobRegisterResponse = jobs::register::update => "Update a job";
+    Put "/v1/job/{*id}" RegisterJob(Any) Leader [namespace retry] (JobRegisterRequest) -> JobRegisterResponse = jobs::register::update => "Update a job";
     Delete "/v1/job/{*id}" DeregisterJob(Job) Leader [namespace purge global no_shutdown_delay eval_priority] -> JobDeregisterResponse = jobs::register::deregister => "Stop a job, or delete it with purge=true";
     Put "/v1/job/{*id}/evaluate" EvaluateJob(Job) Leader [namespace] (JobEvaluateRequest) -> JobRegisterResponse = jobs::register::evaluate => "Evaluate a job again";
     Put "/v1/job/{*id}/retry" EvaluateJob(Job) Leader [namespace force] -> JobRegisterResponse = jobs::register::retry => "Repeat what has failed or was skipped in a job";

@@ -107,6 +107,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "related" boolean "Also the evaluations that came of the same cause";
     "reschedule" boolean "Place another one as after a failure";
     "resources" boolean "Also resources";
+    "retry" boolean "Deploy an unchanged Compose project again if its deployment has failed";
     "reverse" boolean "The last first";
     "runs" boolean "List the instances with their exit codes";
     "selection" string "What the node is to send, in an internal format";

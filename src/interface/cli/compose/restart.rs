@@ -91,7 +91,11 @@ pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[Alloca
         let mut due: Vec<&AllocationListStub> = rows.iter().filter(|row| row.task_group == service).collect();
         let running: Vec<&AllocationListStub> = due.iter().copied().filter(|row| is_running(row)).collect();
         // The leader's restart cannot replace the grace period.
-        if running.len() > 1 && timeout.is_none() && Box::pin(restart_replicas(client, &running[0].job_id, &service)).await? {
+        if running.len() > 1
+            && timeout.is_none()
+            && are_all_replicas(client, project, &service, &running).await?
+            && Box::pin(restart_replicas(client, &running[0].job_id, &service)).await?
+        {
             due.retain(|row| !is_running(row));
         }
         for row in due {
@@ -109,15 +113,25 @@ pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[Alloca
     Ok(())
 }
 
+/// Whether the service has no other container that runs or is about to. The leader would restart that, too.
+async fn are_all_replicas(client: &Client, project: &DeployedProject, service: &str, rows: &[&AllocationListStub]) -> anyhow::Result<bool> {
+    let existing = project.existing(client, &[service.to_owned()]).await?;
+    let mut live = existing.iter().filter(|row| row.task_group == service && !row.client_status.is_terminal() && !is_stopped(row));
+    Ok(live.all(|replica| rows.iter().any(|row| row.id == replica.id)))
+}
+
 /// Has the leader restart the running containers of a service. Returns `false` if the servers are too old for that.
 async fn restart_replicas(client: &Client, job: &str, service: &str) -> anyhow::Result<bool> {
     let request = JobRestartRequest { groups: vec![service.to_owned()], ..JobRestartRequest::default() };
     let Some(restart) = client.restart_job(job, &request).await? else { return Ok(false) };
     let interrupt_note = InterruptNote::of(&restart);
     let mut monitor = Monitor::new(client, restart);
-    let ending = monitor.follow(|instance: &RestartedInstance| Some(format!("Restarted {service}-{}", instance.index + 1))).await;
+    // The restart may have joined one of other services.
+    let line =
+        |instance: &RestartedInstance| (instance.task_group == service).then(|| format!("Restarted {service}-{}", instance.index + 1));
+    let ending = monitor.follow(line).await;
     interrupt_note.discard();
-    // The command also ends at a long wait, because the restart of the next service would replace this one.
+    // The command also ends at a long wait, because the next service may depend on this one.
     if ending? != Ending::Complete || monitor.restart.count(&RestartPhase::Failed) > 0 {
         let problem = monitor.explain().await;
         bail!("{service} was not restarted completely, and no further service is restarted. {problem}");

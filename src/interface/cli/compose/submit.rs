@@ -16,13 +16,13 @@ use crate::connection::Session;
 use crate::output::note;
 use crate::resolve::JobTarget;
 use crate::wait::stop::StoppingJob;
-use pannier_client::{Client, StopOptions};
+use pannier_client::{Client, ClientError, StopOptions};
 use pannier_compose::Variable;
 use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 use pannier_wire::types::job::{JobRegisterRequest, JobRevertRequest};
-use pannier_wire::types::status::{ClientStatus, DesiredStatus};
+use pannier_wire::types::status::{ClientStatus, DeploymentStatus, DesiredStatus};
 
 const LEFT: &str = "The project is left as it is; `pannier compose down` stops it.";
 const UNFINISHED: &str = "The change is neither finished nor undone: services may differ in their versions and passwords. \
@@ -99,24 +99,13 @@ impl Change<'_> {
         for mut request in requests.into_iter().rev() {
             self.variables.mark(&mut request.job);
             let mut submitted = self.register(request).await?;
-            if self.is_redeployed(&submitted)? {
-                note("Starting again what has failed.");
-                self.retried.push(submitted.job.id.clone());
-            } else if let Some(again) = self.retry_failed_steps(&submitted).await? {
+            if let Some(again) = self.retry_failures(&submitted).await? {
                 self.retried.push(again.job.id.clone());
                 submitted = again;
             }
             self.jobs.insert(0, SubmittedJob { awaited: Some(self.awaited.clone()), ..submitted });
         }
         Ok(())
-    }
-
-    /// Whether the servers have made a new version of an unchanged job, as they do after a failed deployment.
-    fn is_redeployed(&self, SubmittedJob { job, .. }: &SubmittedJob) -> anyhow::Result<bool> {
-        let Some(former) = self.before.job(&job.id).filter(|former| !former.stop && former.version != job.version) else {
-            return Ok(false);
-        };
-        Ok(deployed::model(former.json())?.same_specification(&deployed::model(job.json())?))
     }
 
     fn submitted(&self) -> DeployedProject {
@@ -188,17 +177,33 @@ impl Change<'_> {
         Ok(own)
     }
 
-    /// A changed job repeats its failed steps by itself.
-    async fn retry_failed_steps(&self, SubmittedJob { job, .. }: &SubmittedJob) -> anyhow::Result<Option<SubmittedJob>> {
+    /// Tries an unchanged job again if an awaited service has failed. A changed job does that by itself.
+    async fn retry_failures(&self, SubmittedJob { job, .. }: &SubmittedJob) -> anyhow::Result<Option<SubmittedJob>> {
         let client = &self.session.client;
-        let is_unchanged = self.before.job(&job.id).is_some_and(|former| former.version == job.version);
-        let steps = if is_unchanged { client.job_summary(&job.id).await?.steps } else { Vec::new() };
-        if !steps.iter().any(|step| self.awaited.contains_key(&step.group) && (step.is_failure || step.failed > 0)) {
+        if self.before.job(&job.id).is_none_or(|former| former.version != job.version) {
             return Ok(None);
         }
+        let steps = client.job_summary(&job.id).await?.steps;
+        let has_failed_step = steps.iter().any(|step| self.awaited.contains_key(&step.group) && (step.is_failure || step.failed > 0));
+        if !has_failed_step && !self.has_failed_in_deployment(&job.id, job.version).await? {
+            return Ok(None);
+        }
+        let evaluation = match client.retry_job(&job.id, false).await {
+            // Servers before 0.17 do not retry a deployment.
+            Err(ClientError::Status { code: 400, .. }) if !has_failed_step => return Ok(None),
+            response => response?.eval_id,
+        };
         note("Starting again what has failed.");
-        let evaluation = client.retry_job(&job.id, false).await?.eval_id;
         Ok(Some(SubmittedJob { job: client.job(&job.id).await?, evaluation, awaited: None }))
+    }
+
+    /// Whether the deployment of this version has failed, and has left an awaited service unhealthy or incomplete.
+    async fn has_failed_in_deployment(&self, id: &str, version: u64) -> anyhow::Result<bool> {
+        let Some(deployment) = self.session.client.latest_deployment(id).await? else { return Ok(false) };
+        let mut awaited = self.awaited.keys().filter_map(|service| deployment.task_groups.get(service));
+        Ok(deployment.job_version == version
+            && deployment.status == DeploymentStatus::Failed
+            && awaited.any(|group| group.unhealthy_allocs > 0 || group.placed_allocs < group.desired_total))
     }
 
     async fn register(&self, request: JobRegisterRequest) -> anyhow::Result<SubmittedJob> {

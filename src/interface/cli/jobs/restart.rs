@@ -119,7 +119,7 @@ impl RestartArgs {
         if self.cancel || self.detach {
             return self.report(&monitor, Exit::Ok).await;
         }
-        // Scripts for Nomad take exit code 0 to mean that all allocations have restarted.
+        // Scripts for Nomad expect the command to wait until all allocations have restarted.
         monitor.is_patient = self.monitor || nomad::is_active();
         let interrupt_note = InterruptNote::of(&monitor.restart);
         let outcome = Box::pin(self.follow(&session.client, &mut monitor)).await;
@@ -217,7 +217,7 @@ impl RestartArgs {
                 let problem = monitor.explain().await;
                 bail!("job {:?} was not restarted completely. {problem}", monitor.restart.job_id)
             }
-            _ if has_failures || ending == Ending::Blocked => self.report(monitor, Exit::NotAchieved).await,
+            _ if has_failures || ending != Ending::Complete => self.report(monitor, Exit::NotAchieved).await,
             // The lines of the allocations have said everything.
             Ending::Complete if !self.json && monitor.restart.count(&RestartPhase::Done) > 0 => Ok(Exit::Ok),
             _ => self.report(monitor, Exit::Ok).await,

@@ -115,12 +115,11 @@ impl AllocRunner {
                 slot.releasing = Some(released);
             }
             let frees_space = self.tasks.slots.get(&name).is_some_and(|slot| has_filled_disk(slot.machine.state()));
-            let limit = self.group().map(|group| group.ephemeral_disk.size);
             let dirs = self.dirs.clone();
             self.work.spawn(async move {
                 handle.release().await;
-                if frees_space && let Some(limit) = limit {
-                    blocking::run(move || disk_watch::free_space(&dirs, &name, limit)).await.or_log();
+                if frees_space {
+                    blocking::run(move || disk_watch::free_space(&dirs, &name)).await.or_log();
                 }
                 drop(done);
             });

@@ -39,7 +39,12 @@ impl Host for Linux {
     }
 
     fn boot_id(&self) -> String {
-        pannier_runtime::shim::identity::boot_id()
+        use pannier_runtime::shim::identity;
+
+        // A restarted container keeps the boot id of its host, but has another first process. A user other than root may not see that.
+        let started = identity::start_time(1).unwrap_or_default();
+        let namespace = std::fs::read_link("/proc/1/ns/pid").unwrap_or_default();
+        format!("{} {started} {}", identity::boot_id(), namespace.display())
     }
 
     fn open_journal(&self, path: PathBuf) -> BoxFuture<'_, Result<(Journal, Vec<JournalledAllocation>), JournalError>> {

@@ -30,7 +30,7 @@ pub trait Host: Debug + Send + Sync {
     /// Whether tasks are processes. Only those have network namespaces, use the GPUs of this machine, and write logs.
     fn has_processes(&self) -> bool;
 
-    /// A text that changes with each boot of the machine.
+    /// A text that changes with each boot of the machine, or of the container that the agent runs in.
     fn boot_id(&self) -> String;
 
     fn open_journal(&self, path: PathBuf) -> BoxFuture<'_, Result<(Journal, Vec<JournalledAllocation>), JournalError>>;

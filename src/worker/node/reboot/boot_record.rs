@@ -8,6 +8,15 @@ use std::path::PathBuf;
 use crate::NodeConfig;
 use pannier_util::atomic_file::{self, Durability, Mode};
 
+/// How the current boot relates to that of the journal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Boot {
+    Same,
+    New,
+    /// Releases before 0.17 did not record the boot.
+    Unrecorded,
+}
+
 pub struct BootRecord {
     path: PathBuf,
     stored: Option<String>,
@@ -20,8 +29,12 @@ impl BootRecord {
         Self { stored: fs::read_to_string(&path).ok(), current: config.host.boot_id(), path }
     }
 
-    pub fn is_new_boot(&self) -> bool {
-        self.stored.as_ref().is_some_and(|stored| *stored != self.current)
+    pub fn compare(&self) -> Boot {
+        match &self.stored {
+            Some(stored) if *stored == self.current => Boot::Same,
+            Some(_) => Boot::New,
+            None => Boot::Unrecorded,
+        }
     }
 
     /// Stores the current boot. Call it after the journal has the effects of the reboot, and before any task starts: an agent that crashes

@@ -8,7 +8,7 @@ use pannier_model::event_cause::{CAUSE_DETAIL, EventCause};
 /// Why the node has ended a task's process.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForcedExit {
-    #[error("it filled the disk, so its node killed it; write less, use a volume, or raise `size` in `ephemeral_disk`")]
+    #[error("its allocation exceeded its disk limit, so its node killed it; write less, use a volume, or raise `size` in `ephemeral_disk`")]
     DiskFilled,
     #[error("it was killed because its node has lost the lease on its data, which another node may use now")]
     LeaseRevoked,

@@ -79,7 +79,7 @@ async fn after_a_reboot_nothing_starts_before_the_servers_were_heard() {
     machine.reported(&kept, AllocClientStatus::Running).await;
     machine.reported(&replaced, AllocClientStatus::Running).await;
     node.shutdown(false).await;
-    machine.runtime.reboot();
+    machine.reboot();
 
     machine.servers.reachable.send_replace(false);
     let node = machine.boot().await;
@@ -114,7 +114,7 @@ async fn after_a_reboot_out_of_reach_starts_what_its_policy_leaves_to_the_node()
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     node.shutdown(false).await;
-    machine.runtime.reboot();
+    machine.reboot();
 
     machine.servers.reachable.send_replace(false);
     let node = machine.boot().await;

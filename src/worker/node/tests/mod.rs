@@ -48,6 +48,12 @@ impl Machine {
         Self { dir: tempfile::tempdir().unwrap(), runtime: Arc::default(), servers: FakeServers::new() }
     }
 
+    /// Ends all tasks, and makes the journal that of an earlier boot.
+    fn reboot(&self) {
+        self.runtime.reboot();
+        std::fs::write(self.dir.path().join("client/boot-id"), "earlier").unwrap();
+    }
+
     async fn boot(&self) -> NodeHandle {
         self.boot_with(GarbageOptions::default()).await
     }

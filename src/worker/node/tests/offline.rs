@@ -23,7 +23,7 @@ async fn start_reader(machine: &Machine, node: &NodeHandle) -> Assignment {
 }
 
 pub(super) fn lose_power_and_link(machine: &Machine) {
-    machine.runtime.reboot();
+    machine.reboot();
     machine.servers.reachable.send_replace(false);
 }
 

@@ -24,6 +24,22 @@ async fn finish_hooks(machine: &Machine, node: &NodeHandle, web: &Assignment) {
 }
 
 #[tokio::test]
+async fn a_task_that_vanishes_without_a_reboot_repeats_no_hook() {
+    let machine = Machine::new();
+    let web = service_with_hooks();
+    let node = machine.boot().await;
+    machine.servers.assign(std::slice::from_ref(&web));
+    finish_hooks(&machine, &node, &web).await;
+    node.crash().await;
+    // Only the processes end. The boot record stays.
+    machine.runtime.reboot();
+
+    let node = machine.boot().await;
+    assert_eq!(node.task_states(web.allocation.id).unwrap()["before"].state, TaskRunState::Dead);
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
 async fn a_reboot_repeats_the_lifecycle_once_although_the_agent_crashes_halfway() {
     for is_orderly in [false, true] {
         let machine = Machine::new();
@@ -36,7 +52,7 @@ async fn a_reboot_repeats_the_lifecycle_once_although_the_agent_crashes_halfway(
         } else {
             node.crash().await;
         }
-        machine.runtime.reboot();
+        machine.reboot();
 
         let node = machine.boot().await;
         until(|| machine.runtime.find("before").is_some()).await;
@@ -64,7 +80,6 @@ async fn in_a_restart_delay_an_offline_reboot_repeats_the_hooks_and_a_new_agent_
     node.crash().await;
 
     super::offline::lose_power_and_link(&machine);
-    std::fs::write(machine.dir.path().join("client/boot-id"), "earlier").unwrap();
     let node = machine.boot().await;
     finish_hooks(&machine, &node, &web).await;
     assert_eq!(machine.runtime.launched(), ["before", "task", "after"].repeat(2));

@@ -93,7 +93,7 @@ async fn files_that_a_reboot_removed_are_rendered_again() {
     let keys = node.alloc_dir(web.allocation.id).unwrap().join("task/secrets/keys");
     node.shutdown(false).await;
 
-    machine.runtime.reboot();
+    machine.reboot();
     pannier_files::removal::remove_tree(&keys).unwrap();
     let node = machine.boot().await;
     machine.runtime.running("task").await;

@@ -71,7 +71,7 @@ async fn after_a_reboot_a_poststop_task_does_not_get_a_held_volume() {
     machine.servers.assign(std::slice::from_ref(&db));
     machine.reported(&db, AllocClientStatus::Running).await;
     node.crash().await;
-    machine.runtime.reboot();
+    machine.reboot();
 
     machine.servers.assign_volume(Volume { is_held: true, ..volume });
     let node = machine.boot().await;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use super::step::{KEPT_FOR, Step, step};
+use super::step::{KEPT_FOR, Step, failure_of, step};
 use super::{assess, is_server_in_maintenance};
 use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::volumes::moves::stops;
 use crate::{Server, ServerError};
-use pannier_model::maintenance::{Departure, Maintenance, MaintenancePhase};
+use pannier_model::maintenance::{Departure, DepartureError, Maintenance, MaintenancePhase};
 use pannier_model::node::MAINTENANCE;
 use pannier_model::{Node, VolumeId};
 use pannier_state::Table;
@@ -89,9 +89,11 @@ async fn advance(server: &Server, maintenance: &Maintenance) -> Result<(), Serve
     }
     match due {
         Step::Wait => Ok(()),
-        Step::MoveAway(volume) => match move_away(server, volume).await? {
-            Some(departure) => record(server, maintenance, departure).await,
-            None => Ok(()),
+        Step::MoveAway(volume) => match move_away(server, volume).await {
+            Ok(Some(departure)) => record(server, maintenance, departure).await,
+            Ok(None) => Ok(()),
+            Err(ServerError::Invalid(reasons)) => fail_departure(server, maintenance, volume, &reasons).await,
+            Err(error) => Err(error),
         },
         Step::Adopt(departure) => record(server, maintenance, departure).await,
         Step::Drain => {
@@ -117,6 +119,14 @@ async fn enter(server: &Server, maintenance: &Maintenance, phase: MaintenancePha
     Ok(())
 }
 
+/// Fails the maintenance because the move of a volume was refused.
+async fn fail_departure(server: &Server, maintenance: &Maintenance, id: VolumeId, reasons: &[String]) -> Result<(), ServerError> {
+    // An operation that has begun since the decision, such as a backup, ends by itself.
+    let Some(volume) = server.store().load().volume(id).filter(|volume| volume.operation.is_none()).cloned() else { return Ok(()) };
+    let failure = failure_of(&volume, DepartureError::MoveFailed(reasons.join("; ").into()));
+    enter(server, maintenance, MaintenancePhase::Failed(failure)).await
+}
+
 async fn record(server: &Server, maintenance: &Maintenance, departure: Departure) -> Result<(), ServerError> {
     let mut next = maintenance.clone();
     next.departures.push(departure);
@@ -135,16 +145,17 @@ async fn move_away(server: &Server, id: VolumeId) -> Result<Option<Departure>, S
     // A failover stops the users at once. A move passes the gate later, when it has copied the data.
     if volume.standby.is_some() {
         let Some(users) = stops::permit(server, id).await else { return Ok(None) };
-        match server.fail_over_volume(FailOverVolume { volume: id, target: None, accepts_loss: false }).await {
-            Ok(_) => return Ok(Some(Departure { volume: id, namespace, move_number: None })),
-            Err(error @ ServerError::Invalid(_)) => {
-                debug!(volume = %volume.name, %error, "no standby can take over, so the volume is copied")
-            }
-            Err(error) => return Err(error),
-        }
+        let request = FailOverVolume { volume: id, target: None, accepts_loss: false };
+        let Err(error) = server.fail_over_volume(request).await else {
+            return Ok(Some(Departure { volume: id, namespace, move_number: None }));
+        };
         for user in users {
             server.gate.release(user);
         }
+        if !matches!(error, ServerError::Invalid(_)) {
+            return Err(error);
+        }
+        debug!(volume = %volume.name, %error, "no standby can take over, so the volume is copied");
     }
     let started = server.move_volume(MoveVolume { volume: id, action: MoveAction::Start(None) }).await?;
     Ok(Some(Departure { volume: id, namespace, move_number: Some(started.number) }))

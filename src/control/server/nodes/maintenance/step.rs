@@ -115,6 +115,6 @@ pub(super) fn failed_departure(state: &State, maintenance: &Maintenance) -> Opti
     Some(failure_of(volume, cause))
 }
 
-fn failure_of(volume: &Volume, cause: DepartureError) -> DepartureFailure {
+pub(super) fn failure_of(volume: &Volume, cause: DepartureError) -> DepartureFailure {
     DepartureFailure { namespace: volume.namespace.clone(), name: volume.name.clone(), cause }
 }

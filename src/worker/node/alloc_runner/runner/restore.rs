@@ -16,6 +16,7 @@ use crate::alloc_runner::handle::{AllocRunnerHandle, AllocView};
 use crate::alloc_runner::health::HealthWatcher;
 use crate::alloc_runner::tasks::{TaskSlot, Tasks};
 use crate::journal::JournalledAllocation;
+use crate::reboot::boot_record::Boot;
 use crate::shared::Shared;
 use crate::task_runner::{EventCause, KillReason, TaskInput, TaskMachine, TaskRecord};
 use pannier_model::{AllocClientStatus, JobType, TaskRunState, Text};
@@ -38,8 +39,8 @@ impl AllocRunner {
         (runner, handle)
     }
 
-    /// A runner for a journalled allocation; finds out what became of its tasks. `is_new_boot`: the journal is from an earlier boot.
-    pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation, is_new_boot: bool) -> (Self, AllocRunnerHandle) {
+    /// A runner for a journalled allocation; finds out what became of its tasks.
+    pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation, boot: Boot) -> (Self, AllocRunnerHandle) {
         let (mut runner, handle) = Self::build(shared, entry);
         let events = runner.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
         if let Some(reason) = events.filter_map(EventCause::of).find_map(KillReason::of) {
@@ -57,7 +58,7 @@ impl AllocRunner {
         };
         let now = runner.clock.now();
         let mut exits = Vec::new();
-        let has_rebooted = runner.has_rebooted(&found, is_new_boot);
+        let has_rebooted = runner.has_rebooted(&found, boot);
         for (name, recovered, _) in found {
             if let Some(slot) = runner.tasks.slots.get_mut(&name) {
                 let (effects, exit) = slot.recover(recovered, has_rebooted, now, random());
@@ -79,7 +80,7 @@ impl AllocRunner {
         if has_rebooted {
             runner.restart_lifecycle();
         }
-        if is_new_boot {
+        if boot == Boot::New {
             // The runner repeats a failed write.
             runner.journal().await.or_log();
         }
@@ -98,15 +99,15 @@ impl AllocRunner {
 
     /// Decides whether the machine went down under the allocation. `found` has each task, its state, and whether an earlier boot started it.
     ///
-    /// The tasks count beside `is_new_boot`: earlier releases did not record the boot, and a restarted container keeps its host's boot id.
-    fn has_rebooted(&self, found: &[(Text, Recovered, bool)], is_new_boot: bool) -> bool {
-        let mut has_rebooted = is_new_boot;
+    /// A task can also vanish without a reboot, so that counts only if the boot was not recorded.
+    fn has_rebooted(&self, found: &[(Text, Recovered, bool)], boot: Boot) -> bool {
+        let mut has_rebooted = boot == Boot::New;
         for (name, recovered, is_old) in found {
             let was_running = self.tasks.slots.get(name).is_some_and(|slot| slot.machine.state().state == TaskRunState::Running);
             match recovered {
                 Recovered::Running(_) => return false,
                 Recovered::Exited(..) => has_rebooted |= *is_old,
-                Recovered::Gone => has_rebooted |= *is_old || was_running,
+                Recovered::Gone => has_rebooted |= *is_old || (was_running && boot == Boot::Unrecorded),
             }
         }
         has_rebooted
