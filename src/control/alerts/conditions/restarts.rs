@@ -31,6 +31,11 @@ fn condition_of(restart: &Restart) -> Option<Condition> {
         commands.push(job_command("restart -cancel", key));
     }
     match wait {
+        Wait::Failure { failure: Failure::NodeUnreachable, .. } => {
+            let cause = format!("{subject} {wait}. It goes on when the node is back; `-continue` goes on despite the failure");
+            commands.insert(0, "pannier node status".to_owned());
+            Some(about_job(ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands))
+        }
         Wait::Failure { alloc, failure } => {
             let cause = format!("{subject} {wait}. Correct {remedy}, and it goes on; `-continue` goes on despite the failure");
             commands.insert(0, format!("pannier alloc logs{} -stderr {}", namespace_flag(&key.namespace), alloc.short()));

@@ -13,6 +13,7 @@ use pannier_model::Text;
 use pannier_model::restart::{BatchSize, Cause, Phase, Restart, RestartOptions, SINCE, Wait};
 use pannier_state::Table;
 use pannier_state::restart_requests::{RestartAction, RestartJob};
+use pannier_util::clock::Timestamp;
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartWait, RestartedInstance};
 use pannier_wire::types::status::{RestartPhase, RestartWaitKind};
 
@@ -130,7 +131,9 @@ fn wait_to_wire(wait: &Wait) -> RestartWait {
         Wait::Confirmation => RestartWaitKind::Confirmation,
     };
     let message = match wait {
-        Wait::Window { opens_at: Some(time), .. } | Wait::Hold { until: time, .. } => format!("{wait}, at {time}"),
+        Wait::Window { opens_at: Some(time), .. } | Wait::Hold { until: time, .. } => {
+            format!("{wait}, at {}", Timestamp(time.seconds() * 1_000_000_000))
+        }
         _ => wait.to_string(),
     };
     let alloc_id = if let Wait::Failure { alloc, .. } = wait { alloc.to_string() } else { String::new() };
@@ -162,5 +165,11 @@ mod tests {
         ] {
             assert!(parse(&body).is_err(), "{body}");
         }
+    }
+
+    #[test]
+    fn the_end_of_a_hold_is_given_to_the_second() {
+        let wait = Wait::Hold { node: "a".into(), until: Timestamp(1_500_000_000) };
+        assert!(wait_to_wire(&wait).message.ends_with("at 1970-01-01T00:00:01Z"));
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::control::{Selected, Selection};
 use super::deployed::{DeployedProject, container_name, items, name_of, number};
-use super::service_state::{State, States, exit_code, has_ended, is_unreachable};
+use super::service_state::{Health, State, States, exit_code, has_ended, is_unreachable};
 use super::{docker_name, merge};
 use crate::exit::{Exit, Outcome};
 use crate::output::print_bytes;
@@ -205,6 +205,8 @@ fn free_numbers(containers: &[Container], service: &str, count: u32) -> Vec<u32>
 fn state_and_status(row: &AllocationListStub, state: &State) -> (&'static str, String) {
     if is_unreachable(row) {
         (UNKNOWN, format!("{UNKNOWN} (its node {} is down or unreachable)", row.node_name))
+    } else if *state == State::Running(Health::Unchecked) && row.health.as_ref().is_some_and(|health| health.reason == "crashed") {
+        (state.name(), format!("{state} (crashed recently)"))
     } else {
         (state.name(), state.to_string())
     }
@@ -366,5 +368,11 @@ mod tests {
             |protocol: Option<&'static str>| Publisher { host: "10.0.0.1".to_owned(), target_port: 53, published_port: 5353, protocol };
         assert_eq!(port(Some("udp")).mappings(), ["10.0.0.1:5353->53/udp"]);
         assert_eq!(port(None).mappings(), ["10.0.0.1:5353->53/tcp", "10.0.0.1:5353->53/udp"]);
+    }
+
+    #[test]
+    fn the_status_between_two_crashes_names_the_crash() {
+        let row: AllocationListStub = serde_json::from_value(json!({"ClientStatus": "running", "Health": {"Reason": "crashed"}})).unwrap();
+        assert_eq!(state_and_status(&row, &State::Running(Health::Unchecked)), ("running", "running (crashed recently)".to_owned()));
     }
 }

@@ -87,14 +87,18 @@ pub fn dependents(file: &Project, project: &DeployedProject, services: &[String]
 
 /// Restarts one container after the other, and each after those that it depends on.
 pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[AllocationListStub], timeout: Option<u32>) -> anyhow::Result<()> {
-    for service in project.start_order().concat() {
-        let mut due: Vec<&AllocationListStub> = rows.iter().filter(|row| row.task_group == service).collect();
+    let mut services = project.start_order().concat();
+    services.retain(|service| rows.iter().any(|row| row.task_group == *service));
+    for (position, service) in services.iter().enumerate() {
+        // An error drops the note, too.
+        let interrupt_note = not_restarted(&services[position + 1..]).map(InterruptNote::new);
+        let mut due: Vec<&AllocationListStub> = rows.iter().filter(|row| row.task_group == *service).collect();
         let running: Vec<&AllocationListStub> = due.iter().copied().filter(|row| is_running(row)).collect();
         // The leader's restart cannot replace the grace period.
         if running.len() > 1
             && timeout.is_none()
-            && are_all_replicas(client, project, &service, &running).await?
-            && Box::pin(restart_replicas(client, &running[0].job_id, &service)).await?
+            && are_all_replicas(client, project, service, &running).await?
+            && Box::pin(restart_replicas(client, &running[0].job_id, service)).await?
         {
             due.retain(|row| !is_running(row));
         }
@@ -109,8 +113,17 @@ pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[Alloca
             }
             print(&format!("Restarted {}", container_name(row)))?;
         }
+        if let Some(interrupt_note) = interrupt_note {
+            interrupt_note.discard();
+        }
     }
     Ok(())
+}
+
+/// The note for a command that ends before the turn of these services. `None` if there are none.
+fn not_restarted(services: &[String]) -> Option<String> {
+    let names = services.join(" ");
+    (!names.is_empty()).then(|| format!("Some services were not restarted; `pannier compose restart {names}` restarts them."))
 }
 
 /// Whether the service has no other container that runs or is about to. The leader would restart that, too.
@@ -127,8 +140,9 @@ async fn restart_replicas(client: &Client, job: &str, service: &str) -> anyhow::
     let interrupt_note = InterruptNote::of(&restart);
     let mut monitor = Monitor::new(client, restart);
     // The restart may have joined one of other services.
-    let line =
-        |instance: &RestartedInstance| (instance.task_group == service).then(|| format!("Restarted {service}-{}", instance.index + 1));
+    let line = |instance: &RestartedInstance, _is_replaced: bool| {
+        (instance.task_group == service).then(|| format!("Restarted {service}-{}", instance.index + 1))
+    };
     let ending = monitor.follow(line).await;
     interrupt_note.discard();
     // The command also ends at a long wait, because the next service may depend on this one.
@@ -137,4 +151,15 @@ async fn restart_replicas(client: &Client, job: &str, service: &str) -> anyhow::
         bail!("{service} was not restarted completely, and no further service is restarted. {problem}");
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remaining_services_are_named() {
+        assert_eq!(not_restarted(&[]), None);
+        assert!(not_restarted(&["api".to_owned(), "web".to_owned()]).unwrap().contains("restart api web`"));
+    }
 }

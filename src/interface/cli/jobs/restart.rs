@@ -181,8 +181,8 @@ impl RestartArgs {
     }
 
     async fn follow(&self, client: &Client, monitor: &mut Monitor<'_>) -> Outcome {
-        let result = if monitor.restart.reschedule { "was replaced" } else { "runs again" };
-        let line = |instance: &RestartedInstance| {
+        let line = |instance: &RestartedInstance, is_replaced: bool| {
+            let result = if is_replaced { "was replaced" } else { "runs again" };
             let shown = if self.verbose { instance.alloc_id.as_str() } else { short(&instance.alloc_id) };
             (!self.json).then(|| format!("Allocation {shown:?} {result}"))
         };

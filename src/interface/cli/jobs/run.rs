@@ -182,7 +182,7 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
     // Servers before 0.17 do not repeat a failed deployment.
     if let Some(failure) = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Deployment) {
         let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop {id}"));
-        let advice = format!("To try again, change the job, or run `{back}` and then submit it again");
+        let advice = format!("Correct the cause and submit the job again. Servers before 0.17 first need a change of the job, or `{back}`");
         return Ok(print(&format!("Job {id:?} is unchanged, and {}\n{advice}", failure.message))?);
     }
     let text = match condition.status {

@@ -17,7 +17,7 @@ use crate::jobs::steps::Steps;
 use crate::local_view::Scope;
 use crate::output::{print, print_json};
 use crate::progress::short;
-use crate::style::Style;
+use crate::style::{Style, printable};
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{ingress, nomad, resolve, time, usage_history};
 use pannier_client::VolumeQuery;
@@ -27,6 +27,7 @@ use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::deployment::Deployment;
 use pannier_wire::types::evaluation::Evaluation;
+use pannier_wire::types::fleet::JobFleet;
 use pannier_wire::types::ingress::IngressRoute;
 use pannier_wire::types::job::{JobCondition, JobListStub, JobSummary};
 use pannier_wire::types::job_fields::{JobDocument, JobFields};
@@ -87,6 +88,16 @@ struct JobReport {
     volumes: Vec<HostVolume>,
     scaling: ScaleStatus,
     problems: Problems,
+}
+
+/// One line for each held node that still has an earlier version of the job.
+fn awaited_holds(fleet: &JobFleet) -> String {
+    let held = fleet.nodes.iter().filter(|node| node.state == "held" && node.job_version < fleet.job_version);
+    let lines = held.map(|node| {
+        let end = time::at_text(node.until.as_deref());
+        printable(&format!("The release waits for the end of the hold on node {}, at {end}.", node.node_name))
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 impl StatusArgs {
@@ -178,6 +189,14 @@ impl StatusArgs {
             }
             let restarts = if self.short { String::new() } else { Box::pin(super::restart::monitor::overview(&client, &id)).await };
             let mut failures = if restarts.is_empty() { String::new() } else { section(session.style, "Restart", &restarts) };
+            if !self.short && report.allocations.iter().any(|row| row.job_version < report.job.version && !row.client_status.is_terminal())
+            {
+                // A node's local view and earlier servers do not have the route.
+                let holds = awaited_holds(&Box::pin(client.job_fleet(&id)).await.unwrap_or_default());
+                if !holds.is_empty() {
+                    failures += &section(session.style, "Holds", &holds);
+                }
+            }
             if !report.routes.is_empty() && !self.short {
                 let mut conditions = client.conditions().await.unwrap_or_default();
                 conditions.retain(|condition| condition.job_id == id && condition.namespace == report.routes[0].namespace);

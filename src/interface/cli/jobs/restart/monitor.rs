@@ -53,18 +53,19 @@ impl<'a> Monitor<'a> {
         Self { client, restart, is_patient: false, reported: BTreeSet::new() }
     }
 
-    /// Prints `line` for each instance that is healthy again, until the restart ends or stands still.
-    pub async fn follow(&mut self, line: impl Fn(&RestartedInstance) -> Option<String>) -> anyhow::Result<Ending> {
+    /// Prints `line` for each instance that is healthy again, until the restart ends or stands still. Its second argument says whether
+    /// another allocation has replaced the instance.
+    pub async fn follow(&mut self, line: impl Fn(&RestartedInstance, bool) -> Option<String>) -> anyhow::Result<Ending> {
         let mut index = 0;
         let mut known_wait = None;
         let mut waits_since = Instant::now();
         loop {
             for (position, instance) in self.restart.instances.iter().enumerate() {
-                if instance.phase == RestartPhase::Done
-                    && self.reported.insert(position)
-                    && let Some(text) = line(instance)
-                {
-                    print(&text)?;
+                if instance.phase == RestartPhase::Done && self.reported.insert(position) {
+                    let is_replaced = self.restart.reschedule || Box::pin(has_successor(self.client, &instance.alloc_id)).await;
+                    if let Some(text) = line(instance, is_replaced) {
+                        print(&text)?;
+                    }
                 }
             }
             let is_new_wait = self.restart.wait != known_wait;
@@ -121,6 +122,10 @@ impl<'a> Monitor<'a> {
 }
 
 impl InterruptNote {
+    pub fn new(text: String) -> Self {
+        Self(Some(text))
+    }
+
     pub fn of(restart: &JobRestart) -> Self {
         let mut text = "\nThe restart goes on.".to_owned();
         if restart.cause == RestartCause::Request {
@@ -140,6 +145,10 @@ impl Drop for InterruptNote {
             note(text);
         }
     }
+}
+
+async fn has_successor(client: &Client, id: &str) -> bool {
+    client.allocation(id).await.is_ok_and(|allocation| !allocation.next_allocation.is_empty())
 }
 
 /// `None` while the restart is expected to go on soon. `waited` is the age of its current wait.
@@ -179,12 +188,22 @@ async fn explain(client: &Client, restart: &JobRestart) -> String {
         && wait.kind == RestartWaitKind::Failure
     {
         // The allocation may have been collected. The summary names the failure without it.
-        if let Ok(allocation) = client.allocation(&wait.alloc_id).await {
-            lines.extend(task_errors::newest(&allocation.task_states).map(|error| format!("  {error}")));
+        let allocation = client.allocation(&wait.alloc_id).await.ok();
+        if let Some(allocation) = &allocation
+            && allocation.health.as_ref().is_some_and(|health| health.reason == "node-unreachable")
+        {
+            lines.push(
+                "Start the agent of that node, or check its connection. The restart goes on when that instance is healthy.".to_owned(),
+            );
+            lines.push(format!("  `pannier node status {}` shows the node", short(&allocation.node_id)));
+        } else {
+            if let Some(allocation) = &allocation {
+                lines.extend(task_errors::newest(&allocation.task_states).map(|error| format!("  {error}")));
+            }
+            let remedy = if is_requested { "the cause" } else { "the variable or other data that the template reads" };
+            lines.push(format!("Correct {remedy}. The restart goes on when that instance is healthy."));
+            lines.push(format!("  `pannier alloc logs{} -stderr {}` shows its errors", namespace_flag(restart), short(&wait.alloc_id)));
         }
-        let remedy = if is_requested { "the cause" } else { "the variable or other data that the template reads" };
-        lines.push(format!("Correct {remedy}. The restart goes on when that instance is healthy."));
-        lines.push(format!("  `pannier alloc logs{} -stderr {}` shows its errors", namespace_flag(restart), short(&wait.alloc_id)));
     } else if restart.is_running() {
         lines.push(format!("  `{}` follows it", command(restart, " -monitor")));
     }

@@ -27,6 +27,10 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
         needs: (capability, Resource::Job(&job.key)),
     };
     let instances = |count: u32| if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") };
+    // `condition.running` omits the instances that crash again and again.
+    let live = context.state.allocations_of_job(&job.key).filter(|row| !row.is_terminal() && !row.is_stopped_in_place()).count();
+    let live = u32::try_from(live).unwrap_or(u32::MAX).max(condition.running);
+    let is_restarting = live > 0 && condition.problems.iter().any(|problem| problem.kind == ProblemKind::Restarting);
     let is_troubled = condition
         .problems
         .iter()
@@ -54,9 +58,9 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
                     (action("launch-job", Capability::ForcePeriodicJob, "Launch now…", "Launches the job once, in addition to its schedule.".to_owned(), "periodic force").render(context))
                 }
             } @else {
-                @if condition.running > 0 {
+                @if condition.running > 0 || is_restarting {
                     @let choice = restart_choice(job);
-                    @let what = if choice.is_some() { "the chosen instances".to_owned() } else { instances(condition.running) };
+                    @let what = if choice.is_some() { "the chosen instances".to_owned() } else { instances(live) };
                     @let command = if choice.is_some() { "restart -group GROUP" } else { "restart" };
                     @let restart = action("restart-job", Capability::AllocLifecycle, "Restart…", format!("Restarts {what} in place, one at a time."), command);
                     ((Action { inputs: choice, ..restart }).render(context))
@@ -68,7 +72,7 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
                 }
                 @if matches!(job.job_type, JobType::Service | JobType::Batch) { (scale(context, job, &scalable)) }
             }
-            (action("stop-job", Capability::DeregisterJob, "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(condition.running)), "stop").render(context))
+            (action("stop-job", Capability::DeregisterJob, "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(live)), "stop").render(context))
         }
     }
 }
