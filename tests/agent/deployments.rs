@@ -105,7 +105,8 @@ fn blue_goes_when_green_is_promoted() {
     agent.cli_ok(&["job", "promote", "blue-green"]);
     assert_eq!((running(&agent, "blue-green", 0).len(), running(&agent, "blue-green", 1).len()), (0, 3));
     let text = agent.cli_ok(&["job", "revert", "blue-green", "0"]);
-    assert!(text.contains("requires manual promotion"), "{text}");
+    assert!(text.contains("Deployment completed successfully"), "a stable version needs no promotion: {text}");
+    assert_eq!(running(&agent, "blue-green", 2).len(), 3);
 }
 
 #[test]

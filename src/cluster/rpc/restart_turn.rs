@@ -21,6 +21,9 @@ pub struct TurnRequest {
     /// A random number. A late request for an earlier turn of the allocation has another one.
     pub turn: u64,
     pub step: TurnStep,
+    /// The old text has outdated addresses of services, so no hold, stage or window should delay the restart.
+    #[serde(default)]
+    pub has_expired: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -52,8 +52,8 @@ pub fn apply_decision(view: &dyn StateView, due: &DueJob, mut decision: Decision
     plan.evaluations.extend(follow_ups);
     plan.downloads.extend(decision.downloads.iter().flatten().cloned());
     writer.cancel_timers(&decision, plan);
-    if let Some(at) = decision.next_set {
-        writer.next_set(at, !decision.is_staged, plan);
+    if let Some(at) = decision.wake_at() {
+        writer.next_set(at, !decision.is_staged && decision.next_set == Some(at), plan);
     }
     writer.evaluate_evicted(&decision, plan);
     if decision.again {
@@ -107,7 +107,7 @@ impl DecisionWriter<'_> {
 
     /// Cancels the evaluations that wait for a window, an observation or a hold that no longer applies. They would keep a stopped job.
     fn cancel_timers(&self, decision: &Decision, plan: &mut Plan) {
-        let is_wanted = |until: Timestamp| decision.next_set.is_some_and(|at| (at..=at + BATCH_WINDOW).contains(&until));
+        let is_wanted = |until: Timestamp| decision.wake_at().is_some_and(|at| (at..=at + BATCH_WINDOW).contains(&until));
         let is_obsolete = |until: Timestamp| until > self.now + if decision.is_staged { Duration::ZERO } else { NEAR } && !is_wanted(until);
         if self.due.primary.job_type.is_batch() {
             return;
@@ -210,7 +210,9 @@ impl DecisionWriter<'_> {
         if is_blocked(&self.due.primary) && has_failed {
             return;
         }
-        let description = if decision.is_staged && decision.put_off > 0 {
+        let description = if let Some(obstacle) = &decision.obstacle {
+            format!("{} allocations wait for their update, because {obstacle}", decision.put_off)
+        } else if decision.is_staged && decision.put_off > 0 {
             format!("{} allocations wait for their turn in the release", decision.put_off)
         } else if decision.downloads.is_some() && !decision.is_staged {
             "old allocations run until the new images and artifacts are downloaded".to_owned()

@@ -3,24 +3,22 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::budget::Obstacle;
 use super::deployment;
 use super::downloads;
 use super::feasibility::{GroupProfile, misplaced};
-use super::group_placement::{self, GroupRequest, Live};
 use super::inherited_images;
 use super::lost_addresses::unreachable_allocations;
 use super::packing::Fleet;
-use super::preempt::Preemptor;
-use super::quota::Budget;
-use super::reconcile::{
-    self, ChangeCounts, Comparison, Context, GroupChanges, Instance, Placeability, PredecessorAction, StopOrder, WaitingAllocation,
-};
+use super::reconcile::{self, ChangeCounts, Comparison, Context, GroupChanges, Placeability, StopOrder, WaitingAllocation};
 use super::removed_groups;
 use super::same_node::{SameNode, groups_on_its_node};
 use super::silent_nodes::UnsteadyNodes;
 use super::staging;
 use super::steps;
+use super::versions::Versions;
 use super::view::StateView;
 use super::volumes::{self, JobVolumes, VolumeCheck};
 use super::{DueJob, Scheduler};
@@ -31,6 +29,9 @@ use pannier_model::{
     TaskGroup, Text,
 };
 use pannier_util::clock::Timestamp;
+
+/// No evaluation follows when an instance outside the deployment recovers, so an update that waits for one looks at this interval.
+const RECHECK: Duration = Duration::from_secs(5);
 
 /// Everything that shall change for one job.
 #[derive(Debug, Default)]
@@ -56,6 +57,10 @@ pub struct Decision {
     pub put_off: u32,
     /// When the next set of postponed updates or replacements may start.
     pub next_set: Option<Timestamp>,
+    /// When something may have ended that the job waits for. Commands do not wait for that time.
+    pub recheck_at: Option<Timestamp>,
+    /// What keeps the update from stopping further instances.
+    pub obstacle: Option<Obstacle>,
     pub change_counts: BTreeMap<Text, ChangeCounts>,
     /// Allocations that are preempted.
     pub evicted: Vec<Arc<Allocation>>,
@@ -65,12 +70,14 @@ pub struct Decision {
     pub serving: Vec<Arc<Allocation>>,
     /// The decision is part of a release in stages, which orders its own downloads.
     pub is_staged: bool,
+    /// The whole release waits for a hold, and so do its downloads.
+    pub is_postponed: bool,
 }
 
 /// A group with its changes, before it is placed.
 pub struct Reconciled<'a> {
     pub group: &'a TaskGroup,
-    profile: Arc<GroupProfile>,
+    pub profile: Arc<GroupProfile>,
     pub changes: GroupChanges,
 }
 
@@ -145,14 +152,29 @@ impl Scheduler {
         let taken = volumes::displaced(view, &allocations);
         let readdressed = unreachable_allocations(view, &job, &allocations);
         let displaced = &same_node.iter().flat_map(|rule| rule.strays(view, &job, &allocations)).chain(&taken | &readdressed).collect();
-        let (due_ids, waiting, gate) = (&due_ids, &waiting, staged.as_ref().map(|step| &step.gate));
-        let context =
-            Context { view, job: &job, reference, now, due: due_ids, waiting, deployment: current, awaits_downloads, displaced, gate };
+        let stages = staged.as_ref().map(|step| &step.turns);
+        let versions = &Versions::of(view, &job, &allocations, stages, &self.nodes_with_holds, now);
+        decision.is_postponed = versions.is_postponed;
+        let permits = &allocations.iter().map(|allocation| allocation.id).filter(|id| self.permits.contains(id)).collect();
+        let context = Context {
+            view,
+            job: &job,
+            reference,
+            now,
+            due: &due_ids,
+            waiting: &waiting,
+            deployment: current,
+            awaits_downloads,
+            displaced,
+            versions,
+            permits,
+        };
 
         let mut by_group: BTreeMap<&str, Vec<Arc<Allocation>>> = BTreeMap::new();
         for allocation in &allocations {
             by_group.entry(&allocation.group).or_default().push(Arc::clone(allocation));
         }
+        removed_groups::adopt_renamed(view, &job, &mut by_group, attempt == Attempt::NeedsRoom);
         let mut comparison = Comparison::new(&context);
         let mut reconciled = Vec::with_capacity(groups.len());
         for (group, step) in groups {
@@ -169,6 +191,7 @@ impl Scheduler {
             changes.prefer_same_node(&readdressed);
             reconciled.push(Reconciled { group, profile, changes });
         }
+        volumes::displace_own_writers(&context, &mut reconciled);
         match current.filter(|current| current.only_downloads()) {
             Some(current) => downloads::settle(&context, current, &allocations, &reconciled, &mut decision),
             None => decision.settle_deployment(&job, current, &reconciled, staged.as_ref(), new_id, now),
@@ -176,10 +199,10 @@ impl Scheduler {
         if awaits_downloads {
             removed_groups::postpone_successors(view, &job, &allocations, &mut reconciled);
         }
-        let may_remove = !awaits_downloads && (job.job_type == JobType::System || gate.is_none_or(|gate| gate.is_in_last_stage));
+        let may_remove = !awaits_downloads && (job.job_type == JobType::System || stages.is_none_or(|stages| stages.is_in_last_stage));
         for (name, mut removed) in by_group {
-            // An operation on a volume waits for the end of its users, whatever the update waits for.
-            removed.retain(|row| (may_remove && context.has_turn(row)) || context.displaced.contains(&row.id));
+            // A drain or an operation on a volume waits for their end, whatever the update waits for.
+            removed.retain(|row| (may_remove && context.has_turn(row)) || row.desired_transition.migrate || taken.contains(&row.id));
             if removed.is_empty() {
                 continue;
             }
@@ -200,7 +223,8 @@ impl Scheduler {
         }
         let silent: Vec<_> = reconciled.iter().flat_map(|group| &group.changes.silent).cloned().collect();
         let unsteady = UnsteadyNodes::of(view, &self.fleet, &silent, now);
-        self.place_all(view, &job, due.primary.id, seed, reconciled, same_node, &unsteady, &members, &stopping, &mut budget, &mut decision);
+        self.place_all(&context, due.primary.id, seed, reconciled, same_node, &unsteady, &members, &stopping, &mut budget, &mut decision);
+        decision.plan_recheck(&context, &allocations);
         decision.keep_unreplaced(silent, &unsteady);
         volumes::note_left_volumes(view, &job, &allocations, &mut decision.placements);
         inherited_images::pass_on(&job, &allocations, &mut comparison, &mut decision.placements);
@@ -223,136 +247,10 @@ impl Scheduler {
         SameNode::of(view, &self.fleet, job, &allocations, profiles)
     }
 
-    fn load_neighbours(&mut self, view: &dyn StateView, profile: &GroupProfile) {
+    pub(super) fn load_neighbours(&mut self, view: &dyn StateView, profile: &GroupProfile) {
         for job in profile.requirements.neighbours() {
             self.neighbours.load(view, job);
         }
-    }
-
-    #[allow(clippy::too_many_arguments, reason = "one call, in one place")]
-    fn place_all(
-        &mut self,
-        view: &dyn StateView,
-        job: &Job,
-        eval: EvalId,
-        seed: u128,
-        reconciled: Vec<Reconciled<'_>>,
-        mut same_node: Option<SameNode>,
-        unsteady: &UnsteadyNodes,
-        members: &BTreeSet<Text>,
-        stopping: &[&Allocation],
-        budget: &mut Budget<'_>,
-        decision: &mut Decision,
-    ) {
-        let start = self.fleet.checkpoint();
-        let evictions = self.residents.checkpoint();
-        let newest = job.job_modify_index;
-        let mut live = live_instances(&self.fleet, &reconciled);
-        let algorithm = view.algorithm_in(&job.node_pool);
-        let preempts = view.config().preempts(job.job_type);
-        let mut conditional_stops: Vec<StopOrder> = Vec::new();
-        let mut lacks_capacity = false;
-        let mut volumes = JobVolumes::new(view);
-        reconciled.iter().filter(|row| !row.group.volumes.is_empty()).for_each(|row| volumes.add_group(row.group, &row.profile));
-        for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
-            let deployment = decision.deployment.filter(|_| members.contains(&group.name) && !changes.holds_deployment);
-            let replaces_silent = !changes.silent.is_empty() && job.job_type != JobType::System;
-            let GroupChanges { stops, mut in_place, waiting_allocations, places, put_off, capacity, next_set, mut counts, keep, .. } =
-                changes;
-            let wanted = Instance::number(&places);
-            let has_canaries = places.iter().any(|place| place.canary && place.only_on.is_none());
-            let mut queued = 0;
-            admit_in_place(budget, job, group, &mut in_place);
-            let mut batches = batches(places);
-            let mut same_node = same_node.as_mut().filter(|_| !group.any_node);
-            if matches!(same_node, Some(SameNode::Open(_))) {
-                split_off_first(&mut batches);
-            }
-            for (number, Batch { spec, canary, places }) in batches.into_iter().enumerate() {
-                let older = spec.and_then(|spec| view.job_spec(&spec));
-                let own = older.as_ref().and_then(|older| Some((&**older, older.group(&group.name)?)));
-                let (job, group) = own.unwrap_or((job, group));
-                let profile = if own.is_some() { self.profile(view, job, group) } else { Arc::clone(&profile) };
-                let reference = job.reference();
-                let salt = (seed as u64) ^ (eval.0 as u64) ^ position as u64 ^ (number as u64) << 32;
-                let deployment = deployment.filter(|_| own.is_none());
-                self.load_neighbours(view, &profile);
-                let request = GroupRequest {
-                    job,
-                    reference: &reference,
-                    newest,
-                    group,
-                    position,
-                    is_first: keep.is_empty() && number == 0,
-                    profile: &profile,
-                    eval,
-                    deployment,
-                    canary,
-                    algorithm,
-                    salt,
-                    instance: None,
-                    volumes: None,
-                    same_node: same_node.as_deref(),
-                    unsteady: Some(&unsteady.nodes).filter(|nodes| replaces_silent && !nodes.is_empty()),
-                    neighbours: &self.neighbours,
-                    stopping,
-                };
-                let preemptor = if preempts { Preemptor::new(view, &self.in_flight, &mut self.residents, job) } else { None };
-                let fleet = &mut self.fleet;
-                let has_volumes = volumes::is_managed(view, job, group);
-                let mut outcome = if has_volumes {
-                    volumes.stop(stopping.iter().map(|row| row.id).chain(conditional_stops.iter().map(|stop| stop.alloc)));
-                    group_placement::place_with_volumes(fleet, &request, places, capacity, &mut live, preemptor, budget, &mut volumes)
-                } else {
-                    group_placement::place_group(fleet, &request, places, capacity, &mut live, preemptor, budget)
-                };
-                if let Some((rule, metrics)) = same_node.as_ref().zip(outcome.failed.as_mut()) {
-                    rule.explain(view, has_volumes, Arc::make_mut(metrics));
-                }
-                if let Some((rule, run)) = same_node.as_mut().zip(outcome.placements.iter().flat_map(|row| &row.runs).next()) {
-                    rule.settle(run.node);
-                }
-                counts.destructive -= outcome.put_off;
-                counts.ignore += outcome.put_off;
-                decision.put_off += outcome.put_off;
-                decision.placements.extend(outcome.placements);
-                conditional_stops.extend(outcome.stops);
-                decision.failed.extend(outcome.failed.map(|metrics| (group.name.clone(), metrics)));
-                counts.preemptions += u32::try_from(outcome.evicted.len()).unwrap_or(u32::MAX);
-                decision.evicted.extend(outcome.evicted);
-                queued += outcome.queued;
-                lacks_capacity |= outcome.queued as usize > outcome.vacated;
-            }
-            if budget.is_exhausted() {
-                queued += budget.refused();
-                lacks_capacity = true;
-                // Clients report that no node was eligible unless some were evaluated.
-                let PlacementMetrics { nodes_evaluated, nodes_in_pool, .. } = *profile.counts();
-                let bare = || Arc::new(PlacementMetrics { nodes_evaluated, nodes_in_pool, ..PlacementMetrics::default() });
-                budget.explain(Arc::make_mut(decision.failed.entry(group.name.clone()).or_insert_with(bare)), queued, has_canaries);
-            }
-            decision.stops.extend(stops);
-            decision.in_place.extend(in_place.into_iter().map(|allocation| (allocation, deployment)));
-            decision.waiting_allocations.extend(waiting_allocations);
-            decision.put_off += put_off;
-            decision.next_set = decision.next_set.into_iter().chain(next_set).min();
-            decision.change_counts.insert(group.name.clone(), counts);
-            decision.queued.insert(group.name.clone(), if job.all_at_once { wanted } else { queued });
-        }
-        if job.all_at_once && !decision.failed.is_empty() {
-            // All or nothing: instances that found a place give it back.
-            self.fleet.roll_back(start);
-            self.residents.roll_back(evictions);
-            decision.placements.clear();
-            decision.evicted.clear();
-            decision.change_counts.values_mut().for_each(|counts| counts.preemptions = 0);
-            return;
-        }
-        if job.all_at_once {
-            decision.queued.values_mut().for_each(|queued| *queued = 0);
-        }
-        decision.stops.extend(conditional_stops);
-        decision.waits_for_own_instances = !decision.failed.is_empty() && !lacks_capacity;
     }
 }
 
@@ -360,6 +258,25 @@ impl Decision {
     /// The placement failures that users see. The wait for the job's own old instances is a normal step of an update.
     pub fn reported_failures(&self) -> BTreeMap<Text, Arc<PlacementMetrics>> {
         if self.waits_for_own_instances { BTreeMap::new() } else { self.failed.clone() }
+    }
+
+    /// When the job has to be evaluated again.
+    pub fn wake_at(&self) -> Option<Timestamp> {
+        self.next_set.into_iter().chain(self.recheck_at).min()
+    }
+
+    fn plan_recheck(&mut self, context: &Context<'_>, allocations: &[Arc<Allocation>]) {
+        let awaits_canary = context.deployment.is_some_and(|current| deployment::awaits_recovery_of_canary(context.view, current));
+        // The times are multiples of the interval, so evaluations in between share one timer.
+        let interval = i64::try_from(RECHECK.as_nanos()).unwrap_or(i64::MAX);
+        let soon = (self.obstacle.is_some() || awaits_canary).then(|| Timestamp((context.now.0 / interval + 1) * interval));
+        let is_held = |allocation: &Arc<Allocation>| allocation.is_current() && context.versions.holds(allocation.node_id);
+        let feels_hold = || !self.failed.is_empty() || context.job.job_type == JobType::System || allocations.iter().any(is_held);
+        let end_of_hold = match context.versions.next_release() {
+            Some(end) if feels_hold() => Some(end),
+            _ => None,
+        };
+        self.recheck_at = soon.into_iter().chain(end_of_hold).min();
     }
 
     /// Starts the deployment that the groups need, or ends the current one if nothing is left to do.
@@ -444,79 +361,11 @@ fn leaving<'a>(allocations: &'a [Arc<Allocation>], stops: &[StopOrder], reconcil
     allocations.iter().map(|row| &**row).filter(|row| ids.contains(&row.id)).collect()
 }
 
-/// Keeps the updates in place that the quota allows. They can add to the usage of a node pool, if the job's `node_pool` changes.
-fn admit_in_place(budget: &mut Budget<'_>, job: &Job, group: &TaskGroup, in_place: &mut Vec<Arc<Allocation>>) {
-    if !budget.is_limited() {
-        return;
-    }
-    in_place.retain(|row| {
-        if !row.is_counted() {
-            return true;
-        }
-        let cost = budget.cost(job, group, row.requested, Some(row));
-        let fits = budget.room(&cost) > 0;
-        if fits {
-            budget.charge(&cost, 1);
-        } else {
-            budget.refuse(&cost, 1);
-        }
-        fits
-    });
-}
-
 /// Pending evaluations of the job that are not due yet.
 fn waiting_evaluations(view: &dyn StateView, key: &JobKey, due: &BTreeSet<EvalId>) -> BTreeSet<EvalId> {
     let evaluations = view.evaluations_of_job(key);
     let waiting = evaluations.iter().filter(|evaluation| evaluation.status == EvalStatus::Pending && !due.contains(&evaluation.id));
     waiting.map(|evaluation| evaluation.id).collect()
-}
-
-/// Instances that share a specification and are all canaries or all not.
-struct Batch {
-    spec: Option<JobRef>,
-    canary: bool,
-    places: Vec<Instance>,
-}
-
-/// Instances of older specifications come first, because they replace allocations that ran. Nearly always there is one batch.
-fn batches(places: Vec<Instance>) -> Vec<Batch> {
-    if places.iter().all(|place| place.spec.is_none() && !place.canary) {
-        return vec![Batch { spec: None, canary: false, places }];
-    }
-    let mut batches: Vec<Batch> = Vec::new();
-    for place in places {
-        match batches.iter_mut().find(|batch| batch.spec == place.spec && batch.canary == place.canary) {
-            Some(batch) => batch.places.push(place),
-            None => batches.push(Batch { spec: place.spec.clone(), canary: place.canary, places: vec![place] }),
-        }
-    }
-    batches.sort_by_key(|batch| (batch.spec.is_none(), batch.canary));
-    batches
-}
-
-/// Gives the first instance a batch of its own, so that its node is known when the others are placed.
-fn split_off_first(batches: &mut Vec<Batch>) {
-    let Some(Batch { spec, canary, places }) = batches.first_mut().filter(|batch| Instance::number(&batch.places) > 1) else { return };
-    let run = places.remove(0);
-    let first = Batch { spec: spec.clone(), canary: *canary, places: run.between(run.index, run.index + 1).into_iter().collect() };
-    places.splice(..0, run.between(run.index + 1, run.index.saturating_add(run.count)));
-    batches.insert(0, first);
-}
-
-/// The instances of all groups that keep their place: `distinct_hosts` and `distinct_property` may apply to the whole job.
-fn live_instances(fleet: &Fleet, reconciled: &[Reconciled<'_>]) -> Vec<Live> {
-    let mut live = Vec::new();
-    for (position, Reconciled { changes, .. }) in reconciled.iter().enumerate() {
-        let replaced = |instance: &&reconcile::Instance| instance.predecessor_action == PredecessorAction::StopToFreeCapacity;
-        let leaving: BTreeSet<_> =
-            changes.places.iter().filter(replaced).filter_map(|instance| Some(instance.previous.as_ref()?.id)).collect();
-        for allocation in &changes.keep {
-            if let Some(ord) = fleet.ord(allocation.node_id) {
-                live.push(Live { ord, count: 1, group: position, leaving: leaving.contains(&allocation.id) });
-            }
-        }
-    }
-    live
 }
 
 struct NodeFit<'a, F> {

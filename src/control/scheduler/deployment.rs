@@ -11,6 +11,8 @@ use super::reconcile::{RescheduleDecision, is_away, reschedule_decision, waits_f
 use super::staging;
 use super::steps;
 use super::view::StateView;
+use crate::budget::Judge;
+use crate::versions::{has_been_stable, is_automatic_revert};
 use pannier_model::deployment::description;
 use pannier_model::fleet::{Progress, StageState};
 use pannier_model::plan::DeploymentUpdate;
@@ -192,7 +194,8 @@ fn deadline(
 ) -> Option<Timestamp> {
     let due = group.require_progress_by?;
     let (members, wanted): (Vec<_>, _) = if group.awaits_promotion() {
-        (group.placed_canaries.iter().filter_map(|id| view.allocation(*id)).collect(), group.desired_canaries)
+        let canaries = group.placed_canaries.iter().filter_map(|id| view.allocation(*id));
+        (canaries.filter(|canary| !(group.auto_promote && has_relapsed(view, canary))).collect(), group.desired_canaries)
     } else if group.is_complete() {
         let is_member = |row: &&Arc<Allocation>| row.deployment == Some(deployment.id) && *row.group == *name;
         let members: Vec<_> = allocations.iter().filter(is_member).cloned().collect();
@@ -230,8 +233,22 @@ pub fn next_deadline(view: &dyn StateView, deployment: &Deployment, now: Timesta
     deadlines(view, deployment, &view.allocations_of_job(&deployment.job.key)).min()
 }
 
+/// Whether a canary has been healthy, and does not work now. Its promotion would stop an instance that does.
+fn has_relapsed(view: &dyn StateView, canary: &Allocation) -> bool {
+    if canary.health() != Some(true) || canary.is_terminal() || canary.is_stopped_in_place() {
+        return false;
+    }
+    view.job(&canary.job.key).is_some_and(|job| !Judge::new(view, &job, canary.modify_time).health(canary).works())
+}
+
+pub fn awaits_recovery_of_canary(view: &dyn StateView, deployment: &Deployment) -> bool {
+    let waiting = deployment.groups.values().filter(|group| group.auto_promote && group.awaits_promotion());
+    let mut canaries = waiting.flat_map(|group| &group.placed_canaries).filter_map(|id| view.allocation(*id));
+    deployment.status == DeploymentStatus::Running && canaries.any(|canary| has_relapsed(view, &canary))
+}
+
 fn healthy_canaries(view: &dyn StateView, group: &DeploymentGroup) -> u32 {
-    let is_healthy = |row: &Arc<Allocation>| row.health() == Some(true) && !row.is_terminal();
+    let is_healthy = |row: &Arc<Allocation>| row.health() == Some(true) && !row.is_terminal() && !has_relapsed(view, row);
     let healthy = group.placed_canaries.iter().filter_map(|id| view.allocation(*id)).filter(is_healthy);
     u32::try_from(healthy.count()).unwrap_or(u32::MAX)
 }
@@ -239,7 +256,7 @@ fn healthy_canaries(view: &dyn StateView, group: &DeploymentGroup) -> u32 {
 /// A failed deployment; groups with `auto_revert` take the job back to its newest stable version.
 pub fn failure(view: &dyn StateView, deployment: &Deployment, why: &str) -> DeploymentUpdate {
     let reverts = deployment.groups.values().any(|group| group.auto_revert);
-    if reverts { rollback(view, deployment, why, |job| job.stable) } else { ended(deployment, DeploymentStatus::Failed, why) }
+    if reverts { rollback(view, deployment, why, has_been_stable) } else { ended(deployment, DeploymentStatus::Failed, why) }
 }
 
 /// A failed deployment that takes the job back to its newest version that `is_stable`, if there is one.
@@ -247,11 +264,16 @@ pub fn rollback(view: &dyn StateView, deployment: &Deployment, why: &str, is_sta
     let mut update = ended(deployment, DeploymentStatus::Failed, why);
     let versions = view.job_versions(&deployment.job.key);
     let failed = versions.iter().find(|job| job.reference() == deployment.job);
-    let stable = versions.iter().find(|job| is_stable(job) && !job.stop && job.version < deployment.job.version);
+    // An automatic revert does not go back further. Two stable versions that both fail now would take turns for ever.
+    let reverted = failed.filter(|failed| is_automatic_revert(failed));
+    let stable = reverted.or_else(|| versions.iter().find(|job| is_stable(job) && !job.stop && job.version < deployment.job.version));
     let Some(stable) = stable else {
         update.description = format!("{why} - no stable job version to auto revert to").into();
         return update;
     };
+    // Users know an automatic revert by the number of its original.
+    let is_original = |job: &&Arc<Job>| job.stable && job.version <= stable.version && job.same_specification(stable);
+    let stable = versions.iter().find(is_original).unwrap_or(stable);
     let version = stable.version;
     if failed.is_some_and(|failed| failed.same_specification(stable)) {
         let why_not = "as current job has same specification";

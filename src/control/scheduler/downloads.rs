@@ -35,6 +35,9 @@ pub fn is_in_progress(view: &dyn StateView, download: &Download) -> bool {
 /// The downloads to order if the decision has to wait. The list is empty if it waits for earlier orders.
 /// `deployment` is that of the decision, or the one that it gets if it has to wait.
 pub fn awaited(view: &dyn StateView, key: &JobKey, deployment: DeploymentId, decision: &Decision) -> Option<Vec<Download>> {
+    if decision.is_postponed {
+        return None;
+    }
     // Without a release, some server may not know downloads.
     let job =
         view.job(key).filter(|job| job.release.is_some() && !job.stop && !job.is_template() && !decision.again && !decision.is_staged)?;

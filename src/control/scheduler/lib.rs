@@ -6,7 +6,8 @@
 //! 1. [`Scheduler::process`] takes all due evaluations, merges those of the same job, and handles the jobs by priority.
 //!    Batch jobs of several namespaces take turns (`fair_order`).
 //! 2. `deployment` decides whether the deployment of the job's newest version continues, is promoted, or has failed.
-//! 3. `reconcile` compares what a job asks for with its allocations: what to stop, keep, update, move, start.
+//! 3. `reconcile` compares what a job asks for with its allocations: what to stop, keep, update, move, start. `versions` says which
+//!    nodes may get the newest version, and [`budget`] which instances may stop for it.
 //! 4. `group_placement` turns the instances to start into numbers, lets the packing core (`packing`) pick nodes, and writes runs.
 //!    It places only what the job's `quota` allows, and only where its `volumes` are or can be made.
 //! 5. `apply_decision` records the outcome of the evaluation: complete, or blocked until there is capacity.
@@ -16,6 +17,7 @@
 //! this one is applied reports this one with [`Scheduler::expect`]: its placements then count as taken.
 
 mod apply_decision;
+pub mod budget;
 mod decision;
 mod deployment;
 mod downloads;
@@ -26,6 +28,7 @@ mod feasibility;
 mod group_placement;
 mod in_flight;
 mod inherited_images;
+mod job_placement;
 mod lost_addresses;
 mod neighbours;
 pub mod packing;
@@ -43,6 +46,7 @@ mod steps;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod versions;
 mod view;
 mod volumes;
 mod wake;
@@ -63,7 +67,9 @@ pub use fair_order::FairOrder;
 pub use feasibility::{MISSING_VOLUMES, suitable_nodes};
 pub use rebalance::{MoveCheck, plan_rebalance, plan_rebalance_keeping_single};
 pub use reconcile::ChangeCounts;
+pub use removed_groups::renamed_group;
 pub use staging::{FleetInstance, InstanceState, StageMap, Survey, release_obstacle, release_warnings, survey};
+pub use versions::is_automatic_revert;
 pub use view::StateView;
 pub use volumes::node_for_volume;
 
@@ -92,6 +98,8 @@ pub struct Scheduler {
     residents: Residents,
     neighbours: Neighbours,
     profiles: Profiles,
+    nodes_with_holds: BTreeSet<NodeId>,
+    permits: budget::Permits,
     observed: bool,
 }
 
@@ -148,6 +156,11 @@ impl Scheduler {
     }
 
     fn set_node(&mut self, view: &dyn StateView, node: &Arc<Node>) {
+        if node.hold.is_some() {
+            self.nodes_with_holds.insert(node.id);
+        } else {
+            self.nodes_with_holds.remove(&node.id);
+        }
         let allocations = || {
             let mut allocations = view.allocations_on_node(node.id);
             allocations.retain(|allocation| !self.in_flight.evicts(allocation.id));
@@ -167,6 +180,11 @@ impl Scheduler {
         if let Some(ord) = self.fleet.ord(node.id) {
             self.residents.forget(ord, node.id);
         }
+    }
+
+    /// The next decisions count these instances as stopped.
+    pub fn set_permits(&mut self, permits: budget::Permits) {
+        self.permits = permits;
     }
 
     /// How many nodes it knows.

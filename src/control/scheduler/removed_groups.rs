@@ -1,16 +1,57 @@
 //! Decides when the instances of a group stop that the job no longer has.
 //!
 //! A version that removes one group and adds another may have renamed it. So the old instances serve until the deployment has succeeded,
-//! unless a new instance needs their data, their static port or their room. The node starts it only after their end.
+//! unless a new instance needs their data, their static port or their room. The node starts it only after their end. Replicas that
+//! cannot run beside their successors are replaced as in any update.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::budget::Judge;
 use super::decision::{Decision, Reconciled};
 use super::packing::{Fleet, NodeOrd};
 use super::reconcile::{Context, Instance};
 use super::view::StateView;
 use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, NodeId, NodeStatus, ResourceRequest, TaskGroup, fit};
+
+/// Gives the allocations of each renamed group to its successor, if they have to be replaced one by one. `lacks_room`: the new instances do
+/// not fit beside the old ones.
+pub fn adopt_renamed<'a>(view: &dyn StateView, job: &'a Job, by_group: &mut BTreeMap<&'a str, Vec<Arc<Allocation>>>, lacks_room: bool) {
+    let mut renamed = Vec::new();
+    for (name, allocations) in by_group.iter() {
+        let older = allocations.iter().find(|allocation| allocation.occupies() && allocation.job.modify_index != job.job_modify_index);
+        let Some(earlier) = older.and_then(|allocation| view.job_spec(&allocation.job)) else { continue };
+        if job.group(name).is_none() && earlier.create_index == job.create_index {
+            renamed.extend(successor(job, &earlier, name, lacks_room).map(|group| (*name, &*group.name)));
+        }
+    }
+    for (old_name, new_name) in renamed {
+        let allocations = by_group.remove(old_name).unwrap_or_default();
+        by_group.entry(new_name).or_default().extend(allocations);
+    }
+}
+
+/// The group that replaces the instances of a group of the `earlier` version one by one. Both share one budget.
+pub fn renamed_group<'a>(job: &'a Job, earlier: &Job, name: &str) -> Option<&'a TaskGroup> {
+    successor(job, earlier, name, false)
+}
+
+fn successor<'a>(job: &'a Job, earlier: &Job, name: &str, lacks_room: bool) -> Option<&'a TaskGroup> {
+    let removed = earlier.group(name)?;
+    let has_replicas = removed.count > 1 || job.job_type == JobType::System;
+    if !has_replicas || earlier.runs_to_end(removed) {
+        return None;
+    }
+    let may_overlap = has_clients(removed) && !lacks_room;
+    let takes_over = |old: &TaskGroup, new: &TaskGroup| {
+        let has_same_tasks = old.tasks.iter().map(|task| &task.name).eq(new.tasks.iter().map(|task| &task.name));
+        new.takes_data_of(earlier, &old.name) || share_static_port(new, old) || (has_same_tasks && !may_overlap)
+    };
+    let added = job.groups.iter().filter(|group| group.count > 0 && !group.run_once && earlier.group(&group.name).is_none());
+    let [successor] = added.filter(|group| takes_over(removed, group)).collect::<Vec<_>>()[..] else { return None };
+    let predecessors = earlier.groups.iter().filter(|old| job.group(&old.name).is_none() && takes_over(old, successor));
+    (predecessors.count() == 1).then_some(successor)
+}
 
 /// Whether an instance of a removed group goes on for now.
 pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconciled<'_>], row: &Allocation) -> bool {
@@ -19,10 +60,11 @@ pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconc
     if decision.deployment.is_none() || has_succeeded || !works || is_superseded(context, groups, row.node_id) {
         return false;
     }
-    let must_leave = row.desired_transition.migrate
-        || context.displaced.contains(&row.id)
-        || !context.view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready && node.drain.is_none());
-    let Some(earlier) = context.view.job_spec(&row.job).filter(|_| !must_leave) else { return false };
+    let is_node_in_service = context.view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready && node.drain.is_none());
+    if row.desired_transition.migrate || context.displaced.contains(&row.id) || !is_node_in_service {
+        return false;
+    }
+    let Some(earlier) = context.view.job_spec(&row.job) else { return false };
     let Some(removed) = earlier.group(&row.group).filter(|group| !group.run_once && has_clients(group)) else { return false };
     let has_successor = context.job.groups.iter().any(|group| group.count > 0 && !group.run_once && earlier.group(&group.name).is_none());
     let mut starting = groups.iter().filter(|new| new.changes.places.iter().any(|place| place.spec.is_none()));
@@ -31,13 +73,19 @@ pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconc
 
 /// A stage ends only when its nodes run nothing older. So there, an instance serves until the new ones on its own node are healthy.
 fn is_superseded(context: &Context<'_>, groups: &[Reconciled<'_>], node: NodeId) -> bool {
+    let judge = Judge::new(context.view, context.job, context.now);
     let is_ready = |Reconciled { changes, .. }: &Reconciled<'_>| {
         let mut local = changes.keep.iter().filter(|row| row.node_id == node);
         changes.places.iter().all(|place| place.only_on != Some(node))
-            && local.all(|row| row.job == context.reference && row.health() == Some(true))
+            && local.all(|new| new.job == context.reference && judge.health(new).is_healthy())
     };
     let has_instance = |group: &Reconciled<'_>| group.changes.keep.iter().any(|row| row.node_id == node);
-    context.gate.is_some() && context.job.job_type == JobType::System && groups.iter().any(has_instance) && groups.iter().all(is_ready)
+    let has_failed = |new: &Arc<Allocation>| new.job == context.reference && new.is_current() && new.is_terminal();
+    context.is_staged()
+        && context.job.job_type == JobType::System
+        && groups.iter().any(has_instance)
+        && groups.iter().all(is_ready)
+        && !context.view.allocations_on_node(node).iter().any(has_failed)
 }
 
 fn has_clients(group: &TaskGroup) -> bool {

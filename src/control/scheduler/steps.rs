@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::deployment;
+use super::versions::has_been_stable;
 use super::view::StateView;
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::workflow::{Step, StepState};
@@ -30,7 +31,7 @@ pub fn failure(view: &dyn StateView, deployment: &Deployment, job: &Job) -> Opti
     }
     let why = format!("Failed due to group {:?}, which {}", failed.group, failed.reason);
     Some(if failed.failed > 0 {
-        deployment::rollback(view, deployment, &why, |job| job.stable)
+        deployment::rollback(view, deployment, &why, has_been_stable)
     } else {
         deployment::failure(view, deployment, &why)
     })

@@ -131,11 +131,12 @@ fn trigger(state: &State, allocation: &Arc<Allocation>, update: &AllocationUpdat
         return Some(EvalTrigger::DeploymentWatcher);
     }
     let is_dying = allocation.is_server_terminal() && !allocation.is_client_terminal() && allocation.history.next.is_none();
+    let was_held = || state.node(allocation.node_id).is_some_and(|node| node.hold.is_some());
     if is_dying
         && update.client_status.is_terminal()
-        && state.latest_deployment(&allocation.job.key).is_some_and(|row| row.status.is_active())
+        && (state.latest_deployment(&allocation.job.key).is_some_and(|row| row.status.is_active()) || was_held())
     {
-        // The deployment waits until a stopped instance has ended and frees capacity.
+        // A deployment waits until a stopped instance has ended and frees capacity. A release may have waited for a held instance.
         return Some(EvalTrigger::AllocStop);
     }
     if allocation.is_terminal() {
@@ -145,8 +146,8 @@ fn trigger(state: &State, allocation: &Arc<Allocation>, update: &AllocationUpdat
     if has_started && state.latest_deployment(&allocation.job.key).is_some_and(|row| row.status.is_active() && row.only_downloads()) {
         return Some(EvalTrigger::DeploymentWatcher);
     }
-    // A release in stages may start an instance in an older version, and then updates it in its turn.
-    if has_started && state.job(&allocation.job.key).is_some_and(|job| job.staging.is_some() && allocation.job != job.reference()) {
+    // A hold or a release in stages may start an instance in an older version, which is then updated in its turn.
+    if has_started && state.job(&allocation.job.key).is_some_and(|job| !job.job_type.is_batch() && allocation.job != job.reference()) {
         return Some(EvalTrigger::DeploymentWatcher);
     }
     let runs_once = |job: &Job| job.group(&allocation.group).is_some_and(|group| group.run_once);

@@ -71,7 +71,14 @@ impl Server {
     }
 
     /// `None` ends the hold.
-    pub async fn hold_node(&self, node: NodeId, hold: Option<Hold>) -> Result<NodeChange, ServerError> {
+    pub async fn hold_node(&self, node: NodeId, mut hold: Option<Hold>) -> Result<NodeChange, ServerError> {
+        if let Some(hold) = &mut hold
+            && self.raft().can_use_level(Hold::START_SINCE).await
+        {
+            let state = self.store().load();
+            let extended = state.node(node).and_then(|node| node.hold_at(Timestamp::now()));
+            hold.start_index = extended.map_or(Some(state.index()), |earlier| earlier.start_index);
+        }
         let command = move |evaluations| Command::SetNodeHold { node, hold: hold.map(Box::new), evaluations };
         self.with_node_evaluations(node, EvalTrigger::NodeUpdate, Timestamp::now(), command).await
     }

@@ -10,14 +10,12 @@ use tracing::info;
 
 use super::controller::{Controller, OnError, RoundError, changed, until};
 use super::downloads::moves;
+use super::gate::{MoveBudgets, RECHECK};
 use super::{Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::node::{DrainStatus, NodeEventKind};
-use pannier_model::policy::{HealthCheck, MigrateStrategy};
-use pannier_model::{
-    AllocId, Allocation, Eligibility, EvalTrigger, Evaluation, Job, JobKey, JobType, Node, NodeId, NodeStatus, TaskGroup, TaskRunState,
-    Text,
-};
+use pannier_model::{AllocId, Allocation, Eligibility, EvalTrigger, Evaluation, Job, JobKey, JobType, NodeId, NodeStatus, TaskGroup};
+use pannier_scheduler::budget::Permits;
 use pannier_state::{Command, State, Table};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
@@ -35,12 +33,10 @@ struct Step {
 
 /// Services are migrated at the rate of their `migrate` block, counted over all draining nodes. Batch jobs, and services whose volume is
 /// on the node, stay until the deadline. System jobs are stopped last.
-fn step(state: &State, now: Timestamp) -> Step {
+fn step(state: &State, permits: &Permits, now: Timestamp) -> Step {
     let mut step = Step::default();
-    let draining: Vec<&Arc<Node>> = state.nodes().filter(|node| node.drain.is_some()).collect();
-    let draining_ids: BTreeSet<NodeId> = draining.iter().map(|node| node.id).collect();
-    let mut paces: BTreeMap<(JobKey, Text), MigrationLimit> = BTreeMap::new();
-    for node in draining {
+    let mut services = Vec::new();
+    for node in state.nodes() {
         let Some(drain) = &node.drain else { continue };
         let forced = drain.force_at.is_some_and(|deadline| deadline <= now);
         let remaining: Vec<&Arc<Allocation>> = state
@@ -67,8 +63,8 @@ fn step(state: &State, now: Timestamp) -> Step {
                         false
                     }
                     Some(JobType::Service) | None => {
-                        let group = (row.job.key.clone(), row.group.clone());
-                        paces.entry(group).or_insert_with(|| MigrationLimit::of(state, &draining_ids, row, now)).take()
+                        services.push(row);
+                        continue;
                     }
                     Some(JobType::Batch) => false,
                     Some(JobType::System | JobType::SysBatch) => only_system_left,
@@ -78,71 +74,11 @@ fn step(state: &State, now: Timestamp) -> Step {
             }
         }
     }
-    step.next = paces.values().filter_map(|pace| pace.next).chain(step.next).min();
+    services.sort_by_cached_key(|instance| state.health_after_move(instance, now).standing);
+    let mut budgets = MoveBudgets::new(state, permits, now);
+    step.leave.extend(services.into_iter().filter(|instance| budgets.take(instance)).map(|instance| instance.id));
+    step.next = step.next.into_iter().chain(budgets.changes_at()).min();
     step
-}
-
-/// How many instances of a task group may be migrated.
-pub(super) struct MigrationLimit {
-    /// Number of instances that may be migrated now.
-    pub capacity: usize,
-    /// When the next instance may count as healthy.
-    pub next: Option<Timestamp>,
-}
-
-impl MigrationLimit {
-    /// The group must keep at least `count` minus `max_parallel` healthy instances.
-    pub fn of(state: &State, draining: &BTreeSet<NodeId>, row: &Allocation, now: Timestamp) -> Self {
-        let Some(group) = state.job(&row.job.key).and_then(|job| job.group(&row.group)) else {
-            return Self { capacity: usize::MAX, next: None };
-        };
-        let migrate = group.migrate.clone().unwrap_or_default();
-        let rows = || state.allocations_of_job(&row.job.key).filter(|other| other.group == row.group);
-        let staying = rows().filter(|other| !other.is_terminal() && !other.desired_transition.migrate);
-        let (healthy, later): (Vec<Timestamp>, Vec<Timestamp>) =
-            staying.filter_map(|other| healthy_from(state, other, &migrate, now)).partition(|at| *at <= now);
-        let stopped = rows().filter(|other| other.is_stopped_in_place()).count();
-        let must_stay = (group.count.saturating_sub(migrate.max_parallel.max(1)) as usize).saturating_sub(stopped);
-        let mut capacity = healthy.len().saturating_sub(must_stay);
-        let is_on_its_way = |other: &Allocation| other.occupies() && other.desired_transition.migrate;
-        let is_elsewhere = |other: &Allocation| !other.is_terminal() && !other.is_stopped_in_place() && !draining.contains(&other.node_id);
-        if healthy.is_empty() && !rows().any(|other| is_on_its_way(other) || is_elsewhere(other)) {
-            // If no instance is healthy, they are migrated one at a time.
-            capacity = 1;
-        }
-        Self { capacity, next: later.into_iter().min() }
-    }
-
-    fn take(&mut self) -> bool {
-        let is_free = self.capacity > 0;
-        self.capacity = self.capacity.saturating_sub(1);
-        is_free
-    }
-}
-
-/// When a running instance counts as healthy: after all of its tasks have run for `min_healthy_time`, or at once if its deployment found it
-/// healthy. A deployment's verdict "unhealthy" is ignored, because it may only mean that the instance was late. `None`: not before
-/// something changes, for example a failing service check.
-pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStrategy, now: Timestamp) -> Option<Timestamp> {
-    if !row.runs_uninterrupted() {
-        return None;
-    }
-    if migrate.health_check == HealthCheck::Checks && !row.endpoints.passes_checks() {
-        return None;
-    }
-    if row.health() == Some(true) {
-        return Some(row.create_time.min(now));
-    }
-    let job = state.specification(&row.job)?;
-    let tasks = &job.group(&row.group)?.tasks;
-    let mut since = row.create_time;
-    for task in tasks.iter().filter(|task| task.is_main() || task.is_sidecar()) {
-        let task = row.task_states.get(&task.name)?;
-        since = since.max(task.started_at.filter(|_| task.state == TaskRunState::Running && !task.failed)?);
-    }
-    // The node's clock may be ahead of ours. The task cannot have started after the node reported it.
-    let started = since.min(row.modify_time);
-    Some(if started.is_ahead_of(now) { now } else { started + migrate.min_healthy_time })
 }
 
 pub(super) fn job_type(state: &State, row: &Allocation) -> Option<JobType> {
@@ -198,7 +134,7 @@ impl Drainer {
             } else {
                 let is_here = |id: &AllocId| state.allocation(*id).is_some_and(|row| row.node_id == node);
                 step.leave.retain(|id| !is_here(id));
-                step.leave.extend(self::step(state, force_at).leave.into_iter().filter(is_here));
+                step.leave.extend(self::step(state, &Permits::new(), force_at).leave.into_iter().filter(is_here));
             }
         }
     }
@@ -221,7 +157,7 @@ impl Controller for Drainer {
         let state = server.store().load();
         let now = Timestamp::now();
         let began = tokio::time::Instant::now();
-        let mut step = blocking::in_place(|| step(&state, now));
+        let mut step = blocking::in_place(|| step(&state, &server.gate.permits(), now));
         let orders = blocking::in_place(|| moves::for_drain(&state, &step.leave, now));
         self.took = began.elapsed();
         let writes = server.download_writes(&state, orders).await;
@@ -234,6 +170,7 @@ impl Controller for Drainer {
             step.leave.clear();
         }
         moves::hold_back(&state, &mut step.leave, now);
+        pass_gate(server, &mut step.leave).await;
         self.force_postdated(&state, &mut step, now);
         self.next = step.next;
         self.is_draining = state.nodes().any(|node| node.drain.is_some());
@@ -247,9 +184,22 @@ impl Controller for Drainer {
             () = changed(&mut self.nodes) => {}
             () = changed(&mut self.allocations), if self.is_draining => {}
             () = changed(&mut self.downloads), if self.is_draining => {}
+            () = tokio::time::sleep(RECHECK), if self.is_draining => {}
             () = until(self.next) => {}
         }
     }
+}
+
+/// Keeps the allocations that may still leave. Another act may have taken their budget since they were chosen.
+async fn pass_gate(server: &Server, leaving: &mut Vec<AllocId>) {
+    if leaving.is_empty() {
+        return;
+    }
+    let passage = server.gate.enter().await;
+    let current = blocking::in_place(|| step(&server.store().load(), &passage.permits, Timestamp::now()));
+    let allowed: BTreeSet<AllocId> = current.leave.into_iter().collect();
+    leaving.retain(|allocation| allowed.contains(allocation));
+    server.gate.permit(leaving.iter().copied());
 }
 
 /// What makes the scheduler move these allocations.

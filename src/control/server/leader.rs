@@ -21,6 +21,7 @@ use super::ingress::{AddressKeeper, CanaryWatcher, RequestScaler};
 use super::job_keys::SessionExpiry;
 use super::keyring::SigningKeys;
 use super::rebalance::Rebalancer;
+use super::restarts::{CorrectedSettings, Restarter};
 use super::scheduling::Scheduler;
 use super::volumes::backups::{BackupScheduler, ClusterBackup, RecoveredLists};
 use super::volumes::moves::VolumeMover;
@@ -41,6 +42,8 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<SuspectNodes>(Arc::clone(server)));
     tasks.spawn(run::<Drainer>(Arc::clone(server)));
     tasks.spawn(run::<Rebalancer>(Arc::clone(server)));
+    tasks.spawn(run::<Restarter>(Arc::clone(server)));
+    tasks.spawn(run::<CorrectedSettings>(Arc::clone(server)));
     tasks.spawn(run::<DownloadCollector>(Arc::clone(server)));
     tasks.spawn(run::<MaintenanceController>(Arc::clone(server)));
     tasks.spawn(run::<VolumeMover>(Arc::clone(server)));
@@ -78,7 +81,6 @@ pub(super) async fn lead(server: Arc<Server>) {
         }
         info!("this server is now the leader");
         replacements.mark_unchanged();
-        server.restart_turns.step_up(server.store().load().index());
         let mut controllers = start_controllers(&server);
         tokio::select! {
             biased;
@@ -88,7 +90,6 @@ pub(super) async fn lead(server: Arc<Server>) {
                 }
                 info!("this server is no longer the leader");
                 server.with_heartbeats(Heartbeats::step_down);
-                server.restart_turns.step_down();
             }
             // The controllers have cached data from the replaced state, so they are restarted.
             Ok(()) = replacements.changed() => {

@@ -22,6 +22,7 @@ mod evaluate;
 mod evaluations;
 pub mod follow_image;
 pub mod garbage;
+mod gate;
 pub mod history;
 pub mod identities;
 pub mod ingress;
@@ -36,7 +37,7 @@ mod rebalance;
 pub mod recovery;
 mod repeated_request;
 pub mod request_claims;
-mod restart_turns;
+pub mod restarts;
 mod scheduling;
 mod security;
 mod server_metrics;
@@ -48,7 +49,7 @@ mod variables;
 mod view;
 pub mod volumes;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
 
 use tokio::sync::watch;
@@ -124,7 +125,9 @@ pub struct Server {
     force_garbage: watch::Sender<u64>,
     deletion_clock: deletion_clock::DeletionClock,
     reports: nodes::reports::Queue,
-    restart_turns: restart_turns::RestartTurns,
+    gate: gate::Gate,
+    restart_turns: restarts::RestartTurns,
+    node_restarts: OnceLock<Weak<dyn restarts::NodeRestarts>>,
     running_requests: request_claims::KeyLocks,
     sessions: job_keys::Sessions,
     policy_floors: autoscaling::Floors,
@@ -160,7 +163,9 @@ impl Server {
             force_garbage: watch::Sender::new(0),
             deletion_clock: deletion_clock::DeletionClock::start(),
             reports,
+            gate: Default::default(),
             restart_turns: Default::default(),
+            node_restarts: OnceLock::new(),
             running_requests: Default::default(),
             sessions: Default::default(),
             policy_floors: Default::default(),

@@ -141,7 +141,8 @@ pub(crate) fn command(program: &str) -> Command {
 
 #[allow(unsafe_code, reason = "btrfs-progs does not print the transaction of the last change")]
 fn info(path: &Path) -> io::Result<[u64; INFO_SIZE]> {
-    let (directory, mut info) = (File::open(path)?, [0; INFO_SIZE]);
+    let directory = File::open(path)?;
+    let mut info = [0; INFO_SIZE];
     // SAFETY: the request has the size of `info` in it, and the kernel writes no more than that.
     let result = unsafe { libc::ioctl(directory.as_raw_fd(), GET_SUBVOLUME_INFO as _, info.as_mut_ptr()) };
     if result == 0 { Ok(info) } else { Err(io::Error::last_os_error()) }

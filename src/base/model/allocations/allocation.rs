@@ -135,6 +135,12 @@ impl Allocation {
         self.is_server_terminal() || self.is_client_terminal()
     }
 
+    /// Whether it stands for one of its group's instances: it is wanted and has no replacement. It may have failed.
+    pub fn is_current(&self) -> bool {
+        let is_over = matches!(self.client_status, AllocClientStatus::Complete | AllocClientStatus::Lost);
+        !is_over && !self.is_server_terminal() && self.history.next.is_none()
+    }
+
     /// The original instance, if its node came back. It takes over when this replacement is stopped.
     pub fn original(&self, get: impl Fn(AllocId) -> Option<Arc<Self>>) -> Option<Arc<Self>> {
         let mut next = self.id;
@@ -160,7 +166,7 @@ impl Allocation {
         self.occupies() && self.desired_status != AllocDesiredStatus::Evict
     }
 
-    /// Its health, as determined for the deployment that it belongs to.
+    /// The result that its deployment has recorded. [`Self::judge`] gives its health now.
     pub fn health(&self) -> Option<bool> {
         self.deployment_health.as_ref().and_then(|health| health.healthy)
     }
@@ -420,7 +426,7 @@ impl TaskState {
         const MAX_EVENTS: usize = 10;
         self.events.push(event);
         if self.events.len() > MAX_EVENTS {
-            self.events.remove(usize::from(crate::event_kind::reports_lost_data(&self.events[0].message)));
+            self.events.remove(usize::from(self.events[0].reports_lost_data()));
         }
     }
 }

@@ -1,6 +1,9 @@
 //! The kinds of task events that decisions depend on.
 //!
 //! They are Nomad's names, and are stored and sent as text, so that a server can keep events of kinds that only newer nodes know.
+//!
+//! Releases up to 0.16 decide by the beginnings of messages that are listed here, so these stay as they are. Later ones use
+//! [`crate::event_cause`].
 
 pub const CHECK: &str = "Check";
 pub const DOWNLOADING_ARTIFACTS: &str = "Downloading Artifacts";
@@ -44,6 +47,9 @@ pub const IMAGE_VOLUME_IN_USE_MESSAGE: &str = "the old container has written to 
 /// The beginning of the event about a sticky disk that has not arrived.
 pub const DISK_LOST_MESSAGE: &str = "Starting without the data";
 
+/// A detail of [`CHECK`]: the check does not count for the health of its instance.
+pub const IGNORED_DETAIL: &str = "ignored";
+
 /// A detail of [`STOPPED`]: a user has stopped the task.
 pub const REQUESTED_DETAIL: &str = "requested";
 
@@ -76,8 +82,4 @@ pub fn is_routine(kind: &str) -> bool {
 /// Whether events of this kind only announce a start. Lists of events hide them.
 pub fn is_preparation(kind: &str) -> bool {
     matches!(kind, RECEIVED | TASK_SETUP | RESTARTING)
-}
-
-pub fn reports_lost_data(message: &str) -> bool {
-    [IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_DIVERGED_MESSAGE, DISK_LOST_MESSAGE].iter().any(|start| message.starts_with(start))
 }

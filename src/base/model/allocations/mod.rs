@@ -2,8 +2,10 @@
 
 pub mod allocation;
 pub mod endpoint;
+pub mod event_cause;
 pub mod event_kind;
 pub mod memory_limit;
 pub mod readiness;
 pub mod stop_reason;
 pub mod task_event;
+pub mod verdict;

@@ -85,6 +85,18 @@ pub enum StageState {
 pub struct Hold {
     pub reason: Text,
     pub until: Timestamp,
+    /// The index of the state when the hold began. The leader sets it, if all servers know the field.
+    #[serde(default)]
+    pub start_index: Option<u64>,
+}
+
+impl Hold {
+    /// The format level that added `start_index`.
+    pub const START_SINCE: u32 = 17;
+
+    pub fn new(reason: Text, until: Timestamp) -> Self {
+        Self { reason, until, start_index: None }
+    }
 }
 
 impl Staging {

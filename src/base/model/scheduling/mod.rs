@@ -8,4 +8,5 @@ pub mod fit;
 pub mod fleet;
 pub mod plan;
 pub mod rebalance;
+pub mod restart;
 pub mod window;

@@ -56,7 +56,7 @@ fn report_with(state: &mut State, id: AllocId, client_status: AllocClientStatus,
         id,
         client_status,
         client_description: "".into(),
-        task_states: [("server".into(), task)].into_iter().collect(),
+        task_states: [("main".into(), task)].into_iter().collect(),
         health: None::<HealthReport>,
         at: Timestamp(2),
         endpoints: Endpoints { services: service.into_iter().collect(), ..Endpoints::default() },
@@ -91,7 +91,7 @@ fn a_task_that_ends_again_and_again_does_not_run() {
     assert_eq!((problem.kind, problem.count, &*problem.cause), (ProblemKind::Restarting, 1, "it ended with exit code 3"));
     assert_eq!(problem.next_try, Some(Timestamp(1 + 5 * SECOND)));
     let example = problem.example.as_ref().unwrap();
-    assert_eq!((example.allocation, &*example.task, example.restarts), (ids[1], "server", 4));
+    assert_eq!((example.allocation, &*example.task, example.restarts), (ids[1], "main", 4));
     // The task has run for a while since then.
     assert_eq!(at(&state, 100).health, JobHealth::Running);
 

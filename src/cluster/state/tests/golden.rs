@@ -244,11 +244,7 @@ fn samples() -> Vec<(&'static str, Command)> {
         ),
         (
             "set-node-hold",
-            Command::SetNodeHold {
-                node,
-                hold: Some(Box::new(pannier_model::fleet::Hold { reason: "sale".into(), until: at })),
-                evaluations: none(),
-            },
+            Command::SetNodeHold { node, hold: Some(Box::new(pannier_model::fleet::Hold::new("sale".into(), at))), evaluations: none() },
         ),
         (
             "record-request",

@@ -48,7 +48,7 @@ fn report(state: &mut State, job: &str, client_status: AllocClientStatus, task: 
         id: state.allocations_of_job(&key(job)).next().unwrap().id,
         client_status,
         client_description: "".into(),
-        task_states: [("server".into(), task)].into_iter().collect(),
+        task_states: [("main".into(), task)].into_iter().collect(),
         health: None,
         at: at(0),
         endpoints: Default::default(),

@@ -22,6 +22,7 @@ use super::quota::{Budget, Cost};
 use super::reconcile::{Instance, PredecessorAction, StopOrder};
 use super::same_node::SameNode;
 use super::volumes::VolumeCheck;
+use crate::versions::AllowedNodes;
 use pannier_model::plan::{NodeScore, Placement, PlacementMetrics};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 use pannier_model::{AllocId, Allocation, DeploymentId, EvalId, Job, JobRef, NodeId, ResourceRequest, StopReason, TaskGroup};
@@ -73,6 +74,8 @@ pub struct GroupRequest<'a> {
     pub same_node: Option<&'a SameNode>,
     /// The nodes to avoid, if the group replaces instances of a silent node.
     pub unsteady: Option<&'a BTreeSet<NodeId>>,
+    /// Set if holds keep this version from some nodes.
+    pub allowed: Option<&'a AllowedNodes>,
     /// Where the instances of other jobs are.
     pub neighbours: &'a Neighbours,
     /// Allocations of the job that are being stopped and still hold their resources.
@@ -87,15 +90,22 @@ impl GroupRequest<'_> {
             && self.unmet_for_job(fleet, ord).is_none()
     }
 
-    /// What keeps the instances from this node because of the job's other instances.
+    /// What keeps the instances from this node because of the job's version or its other instances.
     fn unmet_for_job(&self, fleet: &Fleet, ord: NodeOrd) -> Option<UnmetRequirement> {
+        if self.allowed.is_some_and(|nodes| !nodes.contains(fleet.node(ord).id)) {
+            return Some(UnmetRequirement::EndOfHold);
+        }
         let is_unsteady = self.unsteady.is_some_and(|nodes| nodes.contains(&fleet.node(ord).id));
         self.same_node.and_then(|rule| rule.unmet(fleet, ord)).or(is_unsteady.then_some(UnmetRequirement::SteadyHeartbeats))
     }
 
     /// Whether nodes of one class can differ for the instances.
     fn asks_each_node(&self) -> bool {
-        self.profile.requirements.asks_each_node() || self.volumes.is_some() || self.same_node.is_some() || self.unsteady.is_some()
+        self.profile.requirements.asks_each_node()
+            || self.volumes.is_some()
+            || self.same_node.is_some()
+            || self.unsteady.is_some()
+            || self.allowed.is_some()
     }
 
     /// What this one node lacks in addition to its class.

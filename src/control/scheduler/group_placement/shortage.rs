@@ -254,7 +254,10 @@ impl Analysis<'_> {
             // `changes` suggests smaller amounts. No change of the job provides more ports or devices.
             UnmetRequirement::Exhausted(_) | UnmetRequirement::NoDynamicPort => return None,
             // `JobVolumes::explain` and `SameNode::explain` add this advice.
-            UnmetRequirement::ManagedVolume(_) | UnmetRequirement::SameNode(_) | UnmetRequirement::SteadyHeartbeats => return None,
+            UnmetRequirement::ManagedVolume(_)
+            | UnmetRequirement::SameNode(_)
+            | UnmetRequirement::SteadyHeartbeats
+            | UnmetRequirement::EndOfHold => return None,
             UnmetRequirement::Nearby(text) => match self.required_neighbour(text) {
                 Some(check) => {
                     let near = if nodes == 1 { "the node that lacks".to_owned() } else { format!("one of the {nodes} nodes that lack") };

@@ -221,6 +221,7 @@ impl<'a> Layout<'a> {
             volumes: None,
             same_node: None,
             unsteady: None,
+            allowed: None,
             neighbours,
             stopping: &[],
         };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::budget::Obstacle;
 use pannier_model::allocation::RescheduleEvent;
 pub use pannier_model::job_report::ChangeCounts;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, DeploymentGroup, JobRef, NodeId, StopReason};
@@ -29,6 +30,10 @@ pub struct GroupChanges {
     pub put_off: u32,
     /// How many of `places` may replace a running instance, less the number of others that find a place.
     pub capacity: usize,
+    /// What keeps the update from stopping as many instances as its own pace allows.
+    pub obstacle: Option<Obstacle>,
+    /// Old instances of other groups that have the volumes of `places`. They stop if an instance gets its place.
+    pub displaces: Vec<AllocId>,
     pub counts: ChangeCounts,
     /// When the next set of updates may start (`update.stagger`), if nothing else delays it.
     pub next_set: Option<Timestamp>,

@@ -40,6 +40,12 @@ impl<'a> Comparison<'a> {
         self.known(old, group).difference
     }
 
+    /// The rank of an instance among those with its name. A held one keeps the name, although it is outdated.
+    pub fn rank(&mut self, allocation: &pannier_model::Allocation, group: &TaskGroup) -> (bool, Difference) {
+        let is_held = self.context.versions.holds(allocation.node_id) && !allocation.is_terminal();
+        (!is_held, self.difference(&allocation.job, group))
+    }
+
     /// Whether an instance that finished under `old` must run again: its work changed, or the job was stopped and started.
     pub fn must_run_again(&mut self, old: &JobRef, group: &TaskGroup) -> bool {
         let known = self.known(old, group);

@@ -8,9 +8,9 @@ use super::names::NameIndex;
 use super::replace::{self, Replacements};
 use super::rollout::Rollout;
 use super::sorted::{Sorted, sort};
-use super::{Comparison, Context, Difference, Placeability, allocation_state, len};
+use super::{Comparison, Context, Difference, Placeability, allocation_state, len, update_order};
 use pannier_model::workflow::{Gate, Step};
-use pannier_model::{AllocClientStatus, Allocation, NodeStatus, StopReason, TaskGroup};
+use pannier_model::{Allocation, NodeStatus, StopReason, TaskGroup};
 
 pub fn reconcile(
     context: &Context<'_>,
@@ -45,7 +45,8 @@ pub fn reconcile(
     let lost = u32::try_from(lost_places(context, allocations)).unwrap_or(u32::MAX);
     let silent = rollout.suspiciously_silent(&sorted.kept, &changes.away);
     let unsettled = stopping(context, allocations) + len(&sorted.now) + missing.min(lost) + silent;
-    let outdated = update(context, &rollout, group, &mut sorted, &mut names, unsettled, comparison, placeability, &mut changes);
+    let outdated =
+        update(context, &rollout, group, allocations, &mut sorted, &mut names, unsettled, comparison, placeability, &mut changes);
     changes.keep.append(&mut sorted.returning);
 
     let holds_back = rollout.holds_back(outdated.len());
@@ -53,6 +54,10 @@ pub fn reconcile(
     // The missing instances of a step that runs to its end depend on its results.
     let adds_missing = step.is_none() || !context.job.runs_to_end(group);
     replacements.replace(sorted, adds_missing, &mut names, &mut changes);
+    if holds_back && changes.counts.destructive == 0 {
+        // The successor of a renamed instance has the newest version, which must wait.
+        changes.places.retain(|place| place.previous.as_ref().is_none_or(|previous| previous.group == group.name));
+    }
     let wanted = rollout.canaries(outdated.len());
     if beside || wanted > 0 {
         replacements.canary = true;
@@ -103,6 +108,7 @@ fn update(
     context: &Context<'_>,
     rollout: &Rollout<'_>,
     group: &TaskGroup,
+    allocations: &[Arc<Allocation>],
     sorted: &mut Sorted,
     names: &mut NameIndex,
     mut unsettled: u32,
@@ -116,7 +122,7 @@ fn update(
         let difference = comparison.difference(&allocation.job, group);
         let is_away = changes.away.contains(&allocation.id);
         // A release in stages must not reach an absent node through the servers' record.
-        if (!is_away || context.gate.is_some()) && context.postpones(allocation, difference, changes) {
+        if (!is_away || context.is_staged()) && context.postpones(allocation, group, difference, placeability, changes) {
             continue;
         }
         match difference {
@@ -133,17 +139,16 @@ fn update(
             }
             Difference::InPlace if allocation.is_client_terminal() => changes.counts.ignore += 1,
             Difference::InPlace if placeability.may_stay(allocation) => {
-                unsettled += u32::from(!is_proven(allocation));
+                // It joins the deployment, whose result for it is open unless an earlier one has found it healthy.
+                unsettled += u32::from(allocation.deployment.is_some() && allocation.health() != Some(true));
                 changes.counts.in_place += 1;
                 changes.in_place.push(Arc::clone(allocation));
             }
             Difference::InPlace | Difference::Destructive => outdated.push(Arc::clone(allocation)),
         }
     }
-    order_for_replacement(&mut outdated);
-    let capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
-    changes.capacity = capacity;
-    let now = outdated.len().min(capacity);
+    changes.capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
+    let now = update_order::select(context, rollout, group, allocations, &mut outdated, changes);
     changes.put_off += len(&outdated[now..]);
     changes.counts.ignore += len(&outdated[now..]);
     let replaced: BTreeSet<_> = outdated.iter().take(now).map(|allocation| allocation.id).collect();
@@ -156,22 +161,12 @@ fn update(
         let index = if allocation.index < group.count { allocation.index } else { names.take_next() };
         let must_move = comparison.difference(&allocation.job, group) == Difference::InPlace;
         // On another node, the new version could reach a later stage.
-        let stays = context.gate.is_some() && placeability.may_stay(allocation) && context.has_same_volumes(allocation, group);
+        let stays = context.is_staged() && placeability.may_stay(allocation) && context.has_same_volumes(allocation, group);
         let only_on = stays.then(|| context.node(allocation.node_id)).flatten().filter(|node| node.is_placeable()).map(|node| node.id);
         let previous = Some(Arc::clone(allocation));
         changes.places.push(Instance { previous, predecessor_action, must_move, only_on, ..Instance::new(index) });
     }
     outdated
-}
-
-/// Instances that do not work are replaced first, because that interrupts nothing.
-pub fn order_for_replacement(outdated: &mut [Arc<Allocation>]) {
-    outdated.sort_by_key(|allocation| (allocation.runs_uninterrupted() && allocation.endpoints.passes_checks(), is_proven(allocation)));
-}
-
-/// Whether an instance works as far as is known, whatever its version.
-fn is_proven(allocation: &Allocation) -> bool {
-    allocation.client_status == AllocClientStatus::Running && (allocation.deployment.is_none() || allocation.health() == Some(true))
 }
 
 /// Derives what these changes mean for the group's deployment.

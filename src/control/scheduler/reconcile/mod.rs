@@ -12,11 +12,14 @@ mod rollout;
 mod sorted;
 mod step;
 mod system;
+mod update_order;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::staging::{Gate, Turn};
+use crate::budget::Permits;
+use crate::staging::Turn;
+use crate::versions::Versions;
 use crate::view::StateView;
 use pannier_model::workflow::Step;
 use pannier_model::{AllocId, Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
@@ -44,32 +47,42 @@ pub struct Context<'a> {
     pub displaced: &'a BTreeSet<AllocId>,
     /// No instance may stop for the newest specification, and no migration may start.
     pub awaits_downloads: bool,
-    /// Set for a release in stages or windows.
-    pub gate: Option<&'a Gate>,
+    pub versions: &'a Versions<'a>,
+    pub permits: &'a Permits,
 }
 
 impl Context<'_> {
     /// Whether an instance must keep its older version for now. If so, this records it in `changes`.
-    fn postpones(&self, allocation: &Allocation, difference: Difference, changes: &mut GroupChanges) -> bool {
+    fn postpones(
+        &self,
+        allocation: &Allocation,
+        group: &TaskGroup,
+        difference: Difference,
+        placeability: &dyn Placeability,
+        changes: &mut GroupChanges,
+    ) -> bool {
         if difference == Difference::Same || self.job.job_type.is_batch() {
             return false;
         }
-        let turn = self.gate.map_or(Turn::Now, |gate| gate.turn(allocation.id));
-        let node = (difference == Difference::Destructive || turn != Turn::Now).then(|| self.node(allocation.node_id)).flatten();
-        let held_until = node.and_then(|node| Some(node.hold_at(self.now)?.until));
-        changes.next_set = changes.next_set.into_iter().chain(held_until).min();
-        match if held_until.is_some() { Turn::LeftOut } else { turn } {
+        let is_untouched =
+            || difference == Difference::InPlace && placeability.may_stay(allocation) && self.versions.is_untouched(allocation, group);
+        match self.versions.turn(allocation) {
+            Turn::LeftOut if is_untouched() => return false,
             Turn::Now => return false,
-            Turn::Later => changes.put_off += 1,
+            Turn::Soon | Turn::Later => changes.put_off += 1,
             Turn::LeftOut => _ = changes.away.insert(allocation.id),
         }
         changes.counts.ignore += 1;
         true
     }
 
-    /// Whether a release in stages lets the newest specification apply to this allocation.
+    /// Whether the newest specification applies to this allocation.
     pub fn has_turn(&self, allocation: &Allocation) -> bool {
-        self.gate.is_none_or(|gate| gate.turn(allocation.id) == Turn::Now)
+        self.versions.turn(allocation) == Turn::Now
+    }
+
+    pub fn is_staged(&self) -> bool {
+        self.versions.stages.is_some()
     }
 
     /// Other volumes may need another node.
@@ -104,11 +117,18 @@ pub fn reconcile_group(
     comparison: &mut Comparison<'_>,
     placeability: &dyn Placeability,
 ) -> GroupChanges {
-    match (context.job.job_type, step) {
+    let mut changes = match (context.job.job_type, step) {
         (JobType::System | JobType::SysBatch, _) => system::reconcile(context, group, allocations, comparison, placeability),
         (_, Some(step)) => step::reconcile(context, group, step, allocations, comparison, placeability),
         (_, None) => group::reconcile(context, group, None, allocations, comparison, placeability),
+    };
+    if context.versions.is_unreleased(group) {
+        changes.places.retain(|place| place.previous.is_some());
+        changes.counts.place = Instance::number(&changes.places);
     }
+    // An instance that leaves its held node gets the newest version, which a deployment has to judge.
+    changes.starts_deployment &= !context.versions.is_postponed || changes.places.iter().any(|place| place.spec.is_none());
+    changes
 }
 
 /// Stops for all allocations of a stopped job or of a removed group.

@@ -8,7 +8,8 @@ use super::reschedule;
 use super::rollout::Rollout;
 use super::sorted::Sorted;
 use super::{Comparison, Context, Difference, allocation_state, len};
-use crate::staging::Gate;
+use crate::staging::Turns;
+use crate::versions::has_data;
 use pannier_model::{Allocation, JobRef, StopReason, Task, TaskGroup};
 
 pub struct Replacements<'r, 'c> {
@@ -25,8 +26,8 @@ pub struct Replacements<'r, 'c> {
 
 impl Replacements<'_, '_> {
     pub fn replace(&mut self, sorted: Sorted, adds_missing: bool, names: &mut NameIndex, changes: &mut GroupChanges) {
-        let older = match self.context.gate {
-            Some(gate) => gate.version_after(None).filter(|older| self.older_group(older).is_some()),
+        let older = match self.context.versions.stages {
+            Some(stages) => stages.version_after(None).filter(|older| self.older_group(older).is_some()),
             None => self.older_of(&sorted.kept).or_else(|| self.missed()),
         };
         // While an older specification continues to run, there are no more instances than it asked for.
@@ -43,7 +44,7 @@ impl Replacements<'_, '_> {
         }
         changes.counts.place += free;
         let fresh = names.take_runs(free).into_iter();
-        if self.context.gate.is_some() || self.group.tasks.iter().any(Task::keeps_volumes) {
+        if self.context.is_staged() || self.group.tasks.iter().any(Task::keeps_volumes) {
             let instance = |index| self.resumed(index, older.as_ref());
             return changes.places.extend(fresh.flat_map(|(first, count)| first..first + count).map(instance));
         }
@@ -53,23 +54,18 @@ impl Replacements<'_, '_> {
     /// A release in stages fills a place that it has emptied on the same node, whose turn it is.
     fn resumed(&self, index: u32, older: Option<&JobRef>) -> Instance {
         let previous = self.stopped_for_move(index);
-        let is_emptied =
-            |row: &&Arc<Allocation>| self.context.gate.is_some_and(Gate::is_open) && StopReason::of(row) == Some(StopReason::Updated);
+        let is_emptied = |row: &&Arc<Allocation>| {
+            self.context.versions.stages.is_some_and(Turns::is_open) && StopReason::of(row) == Some(StopReason::Updated)
+        };
         let node = previous.as_ref().filter(is_emptied).and_then(|row| self.context.node(row.node_id)).filter(|node| node.is_placeable());
         let spec = self.not_before(older.filter(|_| node.is_none()).cloned(), self.last_of(index).map(|row| &**row));
         let node = node.filter(|_| previous.as_ref().is_some_and(|row| self.context.has_same_volumes(row, self.group)));
         Instance { spec, only_on: node.map(|node| node.id), previous, ..Instance::new(index) }
     }
 
-    /// In a release in stages, an instance with data gets no older version than its `last` one, which may have migrated that data.
+    /// A release in stages takes no instance with data back to a version before its `last` one.
     fn not_before(&self, older: Option<JobRef>, last: Option<&Allocation>) -> Option<JobRef> {
-        let has_data =
-            !self.group.volumes.is_empty() || self.group.ephemeral_disk.sticky || self.group.tasks.iter().any(Task::keeps_volumes);
-        let older = older?;
-        match last.filter(|row| self.context.gate.is_some() && has_data && row.job.modify_index > older.modify_index) {
-            Some(last) => Some(last.job.clone()).filter(|version| *version != self.context.reference),
-            None => Some(older),
-        }
+        if self.context.is_staged() { self.context.versions.not_before_data(older?, self.group, last) } else { older }
     }
 
     fn last_of(&self, index: u32) -> Option<&Arc<Allocation>> {
@@ -176,11 +172,14 @@ impl Replacements<'_, '_> {
 
     /// The older specification for the replacement of `allocation`, if the newest must wait.
     fn spec_for(&mut self, allocation: &Allocation) -> Option<JobRef> {
-        if let Some(gate) = self.context.gate {
-            let older = gate.version_after(Some(allocation)).filter(|older| self.older_group(older).is_some());
+        if let Some(stages) = self.context.versions.stages {
+            let older = stages.version_after(Some(allocation)).filter(|older| self.older_group(older).is_some());
             return self.not_before(older, Some(allocation));
         }
-        if !self.holds_back || self.comparison.difference(&allocation.job, self.group) != Difference::Destructive {
+        // The newest version would have to leave the instance's data on its held node.
+        let stays_with_data = has_data(self.group) && self.context.node(allocation.node_id).is_some_and(|node| node.is_placeable());
+        let is_held = self.context.versions.holds(allocation.node_id) && stays_with_data;
+        if !(self.holds_back || is_held) || self.comparison.difference(&allocation.job, self.group) != Difference::Destructive {
             return None;
         }
         self.older_group(&allocation.job).map(|_| allocation.job.clone())

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::Context;
 use super::allocation_state::has_started;
-use crate::staging::Gate;
+use crate::staging::Turns;
+use crate::versions::is_proved;
 use pannier_model::policy::UpdateStrategy;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, Deployment, DeploymentGroup, DeploymentStatus, JobType, TaskGroup};
 use pannier_util::clock::Timestamp;
@@ -17,14 +18,16 @@ pub struct Rollout<'a> {
     /// The deployment of the newest specification and the group's state in it.
     deployment: Option<(&'a Deployment, &'a DeploymentGroup)>,
     is_system: bool,
-    /// The newest specification is already rolled out. An instance that missed that, because its node was away, needs no canary.
-    is_rolled_out: bool,
+    /// The newest specification needs no canary: it has been stable, or it is rolled out and an instance has missed that.
+    skips_canaries: bool,
+    /// See [`is_proved`]. It is only computed for canaries and for a failed deployment.
+    is_proved: bool,
     /// The group's conditions do not hold yet. It is treated as in a paused deployment.
     is_waiting: bool,
     awaits_downloads: bool,
     /// The status of a deployment that only downloads, and so has no groups.
     download_status: Option<DeploymentStatus>,
-    gate: Option<&'a Gate>,
+    stages: Option<&'a Turns>,
 }
 
 impl<'a> Rollout<'a> {
@@ -34,16 +37,22 @@ impl<'a> Rollout<'a> {
         let state = |deployment: &'a Deployment| Some((deployment, deployment.groups.get(&group.name)?));
         let is_system = context.job.job_type == JobType::System;
         let proves = |row: &Arc<Allocation>| row.job == context.reference && row.health() == Some(true) && !row.is_canary();
-        let is_rolled_out = strategy.is_some_and(|update| update.canary > 0) && allocations.iter().any(proves);
+        let has_canaries = strategy.is_some_and(|update| update.canary > 0);
+        let has_failed = context.deployment.is_some_and(|deployment| deployment.status == DeploymentStatus::Failed);
+        let is_proved = (has_canaries || has_failed) && is_proved(context.view, context.job);
+        // A canary also starts the new instance before the old one stops. Without that, the way back would fail requests.
+        let starts_first = !is_system && (group.count == 1 || strategy.is_some_and(|update| update.auto_promote));
+        let skips_canaries = has_canaries && ((is_proved && !starts_first) || allocations.iter().any(proves));
         Self {
             strategy,
             deployment: context.deployment.and_then(state),
             is_system,
-            is_rolled_out,
+            skips_canaries,
+            is_proved,
             is_waiting: false,
             awaits_downloads: context.awaits_downloads,
             download_status: context.deployment.filter(|row| row.only_downloads()).map(|row| row.status),
-            gate: context.gate,
+            stages: context.versions.stages,
         }
     }
 
@@ -73,9 +82,10 @@ impl<'a> Rollout<'a> {
         self.deployment.is_some_and(|(deployment, _)| allocation.deployment == Some(deployment.id))
     }
 
-    /// Whether the allocation belongs to a failed deployment. It is then not rescheduled, because its version is at fault.
+    /// Whether the allocation belongs to the failed deployment of a version that was never stable. It is then not rescheduled, because
+    /// that version is probably at fault.
     pub fn is_of_failed_deployment(&self, allocation: &Allocation) -> bool {
-        self.has_failed() && self.owns(allocation) && !allocation.desired_transition.force_reschedule
+        self.has_failed() && !self.is_proved && self.owns(allocation) && !allocation.desired_transition.force_reschedule
     }
 
     /// Whether the allocation runs beside the others until it is promoted. A promotion by the current plan counts.
@@ -95,7 +105,7 @@ impl<'a> Rollout<'a> {
             return if state.awaits_promotion() && !self.has_failed() { state.desired_canaries } else { 0 };
         }
         match self.strategy {
-            _ if self.is_rolled_out => 0,
+            _ if self.skips_canaries => 0,
             Some(strategy) if outdated > 0 && self.is_system => {
                 let outdated = u64::try_from(outdated).unwrap_or(u64::MAX);
                 let share = outdated.saturating_mul(u64::from(strategy.canary.min(100))).div_ceil(100);
@@ -113,8 +123,13 @@ impl<'a> Rollout<'a> {
         self.is_paused() || self.has_failed() || is_downloading || self.canaries(outdated) > 0
     }
 
-    fn tolerates(&self, allocation: &Allocation) -> bool {
-        self.gate.is_some_and(|gate| gate.tolerates(allocation.id))
+    /// `None`: all instances are replaced at once.
+    pub fn max_parallel(&self) -> Option<u32> {
+        self.strategy.map(|strategy| strategy.max_parallel)
+    }
+
+    pub fn tolerates(&self, allocation: &Allocation) -> bool {
+        self.stages.is_some_and(|stages| stages.tolerates(allocation.id))
     }
 
     /// Whether an instance of the newest specification is known to work, or is among the failures that a stage allows.
@@ -144,7 +159,7 @@ impl<'a> Rollout<'a> {
         self.deployment.map_or(0, |(deployment, _)| deployment.groups.values().map(|group| group.healthy).sum())
     }
 
-    /// How many instances may be replaced now: `max_parallel` less the `unsettled`, none while one is unhealthy.
+    /// How many instances may try the newest version now: `max_parallel` less the `unsettled`, none while one is unhealthy.
     pub fn capacity(&self, outdated: usize, unsettled: u32, is_unhealthy: bool) -> usize {
         match self.strategy {
             _ if self.is_waiting || self.awaits_downloads => 0,
@@ -172,7 +187,7 @@ impl<'a> Rollout<'a> {
         let strategy = self.strategy.filter(|_| self.deployment.is_none())?;
         Some(DeploymentGroup {
             auto_revert: strategy.auto_revert,
-            auto_promote: strategy.auto_promote,
+            auto_promote: strategy.auto_promote || (self.is_proved && desired_canaries > 0),
             desired_canaries,
             desired_total,
             progress_deadline: strategy.progress_deadline,

@@ -170,11 +170,11 @@ impl Sorted {
             .flat_map(|(leaving, list)| list.iter().map(move |allocation| (leaving, allocation)))
             .map(|(leaving, allocation)| {
                 let idle = allocation.client_status != AllocClientStatus::Running;
-                (leaving, comparison.difference(&allocation.job, group), idle, Arc::clone(allocation))
+                (leaving, comparison.rank(allocation, group), idle, Arc::clone(allocation))
             })
             .collect();
         // The best allocation with a name keeps it.
-        candidates.sort_by_key(|(leaving, difference, idle, allocation)| (*leaving, *difference, *idle, allocation.index, allocation.id));
+        candidates.sort_by_key(|(leaving, rank, idle, allocation)| (*leaving, *rank, *idle, allocation.index, allocation.id));
         let mut ranked: Vec<_> = candidates
             .into_iter()
             .map(|(leaving, _, idle, allocation)| {
@@ -202,7 +202,7 @@ impl Sorted {
         let mut holders = self.kept.clone();
         holders.sort_by_cached_key(|allocation| {
             let idle = allocation.client_status != AllocClientStatus::Running;
-            (comparison.difference(&allocation.job, group), idle, allocation.id)
+            (comparison.rank(allocation, group), idle, allocation.id)
         });
         holders.retain(|allocation| !names.take(allocation.index));
         self.stop_all(holders, StopReason::Duplicate, changes);

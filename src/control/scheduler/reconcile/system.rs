@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use super::allocation_state::{self, AllocationState};
 use super::changes::{GroupChanges, Instance, PredecessorAction, WaitingAllocation};
-use super::group::{order_for_replacement, stopping};
+use super::group::stopping;
 use super::replace::is_unfinished;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
-use super::{Comparison, Context, Difference, Placeability, len};
+use super::{Comparison, Context, Difference, Placeability, len, update_order};
 use pannier_model::{Allocation, JobType, NodeId, StopReason, TaskGroup};
 
 /// Instances of system jobs differ in their node; all have the same index.
@@ -43,7 +43,6 @@ pub fn reconcile(
         nodes.sort_in(context, allocation, state, group, &rollout, comparison, placeability);
     }
     let Nodes { mut changes, mut served, mut outdated, unsettled, is_unhealthy } = nodes;
-    order_for_replacement(&mut outdated);
 
     let canaries = rollout.canaries(outdated.len());
     // A node holds one instance, so a canary replaces an outdated instance.
@@ -57,9 +56,9 @@ pub fn reconcile(
     if next_set.is_some() {
         capacity = 0;
     }
-    let now = outdated.len().min(if canaries > 0 { missing_canaries } else { capacity });
     changes.capacity = if canaries > 0 { missing_canaries } else { capacity };
-    changes.next_set = changes.next_set.into_iter().chain(next_set).min();
+    let now = update_order::select(context, &rollout, group, allocations, &mut outdated, &mut changes);
+    changes.next_set = next_set;
     changes.put_off += len(&outdated[now..]);
     changes.counts.ignore += len(&outdated[now..]);
     for (position, allocation) in outdated.iter().enumerate() {
@@ -94,10 +93,9 @@ pub fn reconcile(
     changes
 }
 
-/// An instance in the version that the node's stage has. `None` if that version lacks the group.
+/// An instance in the version that the node may run. `None` if that version lacks the group.
 fn new_instance(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Option<Instance> {
-    let spec = context.gate.and_then(|gate| gate.older_version(&*context.node(node)?, context.now)).cloned();
-    let spec = spec.filter(|version| *version != context.reference);
+    let spec = context.node(node).and_then(|node| context.versions.older_on(&node));
     let is_missing = |older| context.view.job_spec(older).is_none_or(|job| job.group(&group.name).is_none_or(|group| group.count == 0));
     (!spec.as_ref().is_some_and(is_missing)).then(|| Instance { only_on: Some(node), spec, ..Instance::new(INDEX) })
 }
@@ -161,19 +159,18 @@ impl Nodes {
             }
             // A user asked for this. Otherwise a failed instance is not started again on the same node, where it would only fail again.
             AllocationState::Failed(RescheduleDecision::Now) if allocation.desired_transition.force_reschedule => {
+                let Some(instance) = new_instance(context, group, allocation.node_id) else { return };
                 changes.counts.place += 1;
                 changes.counts.reschedule_now += 1;
                 changes.places.push(Instance {
                     previous: Some(Arc::clone(allocation)),
                     predecessor_action: PredecessorAction::StopWhenPlaced,
-                    only_on: Some(allocation.node_id),
-                    spec: new_instance(context, group, allocation.node_id).and_then(|instance| instance.spec),
-                    ..Instance::new(INDEX)
+                    ..instance
                 });
             }
             AllocationState::Live | AllocationState::Returning | AllocationState::Failed(_) => {
                 match comparison.difference(&allocation.job, group) {
-                    difference if context.postpones(allocation, difference, changes) => {
+                    difference if context.postpones(allocation, group, difference, placeability, changes) => {
                         changes.keep.extend((!allocation.is_client_terminal()).then(|| Arc::clone(allocation)));
                     }
                     Difference::Destructive => self.outdated.push(Arc::clone(allocation)),

@@ -1,6 +1,6 @@
 //! Releases in stages and windows.
 //!
-//! Each evaluation surveys the job's instances, judges the current stage, and tells the reconciliation through a [`Gate`] which instances
+//! Each evaluation surveys the job's instances, judges the current stage, and tells the reconciliation through [`Turns`] which instances
 //! may change. The deployment stores only the [`Progress`], so a new leader continues from the same facts.
 
 mod stage_map;
@@ -13,10 +13,11 @@ use std::sync::Arc;
 
 pub use self::stage_map::StageMap;
 pub use self::survey::{FleetInstance, InstanceState, Survey};
-use self::survey::{Release, is_instance, is_outdated};
+use self::survey::{Release, is_instance};
 use self::verdict::{RECHECK, Verdict};
 pub use self::warnings::{release_obstacle, release_warnings};
 use crate::deployment;
+use crate::versions::{is_outdated, is_proved};
 use crate::view::StateView;
 use pannier_model::deployment::description;
 use pannier_model::download::Download;
@@ -32,6 +33,8 @@ const MAX_DOWNLOADS: usize = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
     Now,
+    /// Its turn comes when its node has downloaded.
+    Soon,
     /// The deployment waits for it.
     Later,
     /// The deployment ends without it, and another one updates it.
@@ -39,8 +42,8 @@ pub enum Turn {
 }
 
 /// What a release in stages allows in one evaluation.
-pub struct Gate {
-    turns: BTreeMap<AllocId, Turn>,
+pub struct Turns {
+    waiting: BTreeMap<AllocId, Turn>,
     /// The failed instances, which the release tolerates as long as it runs.
     failed: BTreeSet<AllocId>,
     /// The versions of the nodes whose turn it is not.
@@ -57,7 +60,7 @@ pub struct Gate {
 
 /// The next step of a release in stages.
 pub struct Step {
-    pub gate: Gate,
+    pub turns: Turns,
     progress: Progress,
     description: Text,
     /// The end of the deployment, if it fails.
@@ -94,9 +97,9 @@ impl Step {
     }
 }
 
-impl Gate {
+impl Turns {
     pub fn turn(&self, allocation: AllocId) -> Turn {
-        self.turns.get(&allocation).copied().unwrap_or(Turn::Now)
+        self.waiting.get(&allocation).copied().unwrap_or(Turn::Now)
     }
 
     pub fn tolerates(&self, allocation: AllocId) -> bool {
@@ -147,7 +150,14 @@ pub fn step(
         survey = release.survey();
         verdict = survey.verdict(release.progress.stage as usize, now);
     }
-    let is_proved = release.progress.stage as usize >= survey.stages.len();
+    let mut is_proved = release.progress.stage as usize >= survey.stages.len();
+    if is_proved
+        && job.stable
+        && let Some(why) = survey.late_failures()
+    {
+        verdict = Verdict::Fail(why);
+        is_proved = false;
+    }
     let (state, until) = match verdict {
         Verdict::Wait(state, until) => (state, until),
         Verdict::Fail(_) if !is_proved => (StageState::Updating, None),
@@ -168,8 +178,8 @@ pub fn step(
     let mut downloads = std::mem::take(&mut survey.orders);
     downloads.truncate(if goes_on { MAX_DOWNLOADS.saturating_sub(in_progress) } else { 0 });
     let (description, summary) = (describe(&survey.stages, progress, until), summarise(&survey));
-    let gate = gate(view, job, allocations, survey, if goes_on { progress.stage as usize + 1 } else { 0 });
-    Some(Step { gate, progress, description, failure, downloads, wake_at, summary })
+    let turns = turns(view, job, allocations, survey, if goes_on { progress.stage as usize + 1 } else { 0 });
+    Some(Step { turns, progress, description, failure, downloads, wake_at, summary })
 }
 
 /// A version that has been stable needs no stages: it goes to nodes that were away, or back to those that had a bad one. Any other version
@@ -183,20 +193,17 @@ fn initial_progress(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocati
     (has_outdated || last_stable(view, job).is_some()).then(Progress::default)
 }
 
-fn is_proved(view: &dyn StateView, job: &Job) -> bool {
-    job.stable || view.job_versions(&job.key).iter().any(|old| old.stable && !old.stop && !is_outdated(view, job, &old.reference()))
-}
-
 fn last_stable(view: &dyn StateView, job: &Job) -> Option<JobRef> {
     view.job_versions(&job.key).iter().find(|old| old.stable && !old.stop && old.version < job.version).map(|old| old.reference())
 }
 
-fn gate(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocation>], survey: Survey, open_stages: usize) -> Gate {
+fn turns(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocation>], survey: Survey, open_stages: usize) -> Turns {
     let (mut turns, mut kept_versions) = (BTreeMap::new(), BTreeMap::new());
     for FleetInstance { allocation, state, .. } in survey.instances.iter().filter(|row| row.is_outdated) {
         let turn = match state {
             InstanceState::Next if open_stages > 0 => continue,
             InstanceState::Held(_) | InstanceState::Away | InstanceState::Skipped(_) | InstanceState::Failed(_) => Turn::LeftOut,
+            InstanceState::Downloading => Turn::Soon,
             _ => Turn::Later,
         };
         turns.insert(allocation.id, turn);
@@ -208,9 +215,9 @@ fn gate(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocation>], survey
     let failed = survey.instances.iter().filter(|row| matches!(row.state, InstanceState::Failed(_)));
     let mut by_age: Vec<_> = allocations.iter().filter(|row| row.job.modify_index >= job.create_index).collect();
     by_age.sort_by_key(|row| row.create_index);
-    Gate {
+    Turns {
         last_versions: by_age.into_iter().map(|row| (row.node_id, row.job.clone())).collect(),
-        turns,
+        waiting: turns,
         failed: failed.map(|row| row.allocation.id).collect(),
         kept_versions,
         earlier_version: earlier_version.cloned().or_else(|| last_stable(view, job)),

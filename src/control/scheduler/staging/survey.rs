@@ -5,17 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::stage_map::StageMap;
+use crate::budget::Judge;
 use crate::downloads;
 use crate::reconcile::{Difference, difference, has_started};
+use crate::versions::{is_automatic_revert, is_outdated};
 use crate::view::StateView;
-use pannier_model::actor::ActorKind;
 use pannier_model::download::{Download, DownloadKey, DownloadStatus, Purpose, can_download};
 use pannier_model::event_kind::{FAILURES_DETAIL, RESTARTING};
 use pannier_model::fleet::{Hold, Progress, Stage, Staging};
 use pannier_model::window::{WindowError, next_opening};
-use pannier_model::{
-    AllocClientStatus, Allocation, Deployment, DeploymentId, Job, JobRef, JobType, Node, NodeId, NodeStatus, StopReason, Text,
-};
+use pannier_model::{AllocClientStatus, Allocation, Deployment, DeploymentId, Job, JobType, Node, NodeId, NodeStatus, StopReason, Text};
 use pannier_util::clock::Timestamp;
 
 /// How long after the end of its deployment a failed download is tried again.
@@ -59,6 +58,8 @@ pub struct FleetInstance {
     /// Its version differs from the newest in more than counts.
     pub is_outdated: bool,
     pub state: InstanceState,
+    /// See [`pannier_model::verdict::Health::works`].
+    pub(super) works: bool,
 }
 
 pub struct Survey {
@@ -107,21 +108,7 @@ impl InstanceState {
 /// Whether the allocation is, or was until it failed, one of the job's instances.
 pub(super) fn is_instance(job: &Job, row: &Allocation) -> bool {
     let is_wanted = job.group(&row.group).map_or(job.job_type == JobType::System && !row.is_terminal(), |group| group.count > 0);
-    let is_over = matches!(row.client_status, AllocClientStatus::Complete | AllocClientStatus::Lost);
-    is_wanted && !is_over && !row.is_server_terminal() && row.history.next.is_none()
-}
-
-/// Whether a version differs from the newest in more than counts.
-pub(super) fn is_outdated(view: &dyn StateView, job: &Job, version: &JobRef) -> bool {
-    let is_alike = |old: Arc<Job>| {
-        job.differs_only_in_counts(&Job { staging: job.staging.clone(), ..Job::clone(&old) })
-            && job.groups.iter().all(|group| difference(view, job, version, group) != Difference::Destructive)
-    };
-    *version != job.reference() && !view.job_spec(version).is_some_and(is_alike)
-}
-
-pub(super) fn works(row: &Allocation) -> bool {
-    row.runs_uninterrupted() && row.endpoints.passes_checks()
+    is_wanted && row.is_current()
 }
 
 impl Release<'_> {
@@ -141,23 +128,32 @@ impl Release<'_> {
         }
         let downloads = self.downloads(&mut survey);
         let mut versions = BTreeMap::new();
+        let judge = Judge::new(self.view, self.job, self.now);
         let filled: BTreeSet<_> = known.iter().filter(|(row, _)| is_instance(self.job, row)).map(|(row, _)| self.place_of(row)).collect();
         for (allocation, node) in known.iter().filter(|(row, _)| self.was_stopped(row) && !filled.contains(&self.place_of(row))).cloned() {
             let state = if node.status == NodeStatus::Ready { InstanceState::Starting } else { InstanceState::Away };
-            survey.instances.push(FleetInstance { stage: survey.map.stage_of(&node), allocation, node, is_outdated: false, state });
+            survey.instances.push(FleetInstance {
+                stage: survey.map.stage_of(&node),
+                allocation,
+                node,
+                is_outdated: false,
+                state,
+                works: false,
+            });
         }
         for (allocation, node) in known.into_iter().filter(|(row, _)| is_instance(self.job, row)) {
             let stage = survey.map.stage_of(&node);
             let is_outdated = *versions.entry(allocation.job.clone()).or_insert_with(|| is_outdated(self.view, self.job, &allocation.job));
+            let works = judge.health(&allocation).works();
             let state = match node.status {
                 NodeStatus::Ready if !node.is_suspect && is_outdated => {
                     let windows = staging.windows_of(&survey.stages[stage]).to_vec();
                     self.state_of_outdated(&allocation, &node, stage, &windows, downloads.as_ref(), &mut survey)
                 }
-                NodeStatus::Ready if !node.is_suspect => self.state_of_updated(&allocation, stage, &survey.stages),
+                NodeStatus::Ready if !node.is_suspect => self.state_of_updated(&allocation, works, stage, &survey.stages),
                 _ => InstanceState::Away,
             };
-            survey.instances.push(FleetInstance { allocation, node, stage, is_outdated, state });
+            survey.instances.push(FleetInstance { allocation, node, stage, is_outdated, state, works });
         }
         self.leave_out_after_failures(&mut survey.instances);
         change_one_node_of_each_site(&mut survey.instances);
@@ -202,10 +198,10 @@ impl Release<'_> {
         (is_observed && has_crashed).then(|| format!("allocation {} failed while its stage was observed", row.id.short()).into())
     }
 
-    fn state_of_updated(&self, row: &Allocation, stage: usize, stages: &[Stage]) -> InstanceState {
+    fn state_of_updated(&self, row: &Allocation, works: bool, stage: usize, stages: &[Stage]) -> InstanceState {
         let is_own = row.deployment == Some(self.id);
         match self.failure(row, stage, stages) {
-            Some(cause) if is_own || !works(row) => InstanceState::Failed(cause),
+            Some(cause) if is_own || !works => InstanceState::Failed(cause),
             _ if row.is_client_terminal() => InstanceState::Failed(format!("allocation {} has failed", row.id.short()).into()),
             _ if row.job != self.job.reference() || (is_own && row.health().is_none()) => InstanceState::Starting,
             _ => InstanceState::Updated,
@@ -235,8 +231,7 @@ impl Release<'_> {
             return InstanceState::Skipped(SkipReason::Ineligible);
         }
         // Neither an instance that has failed for good nor one of the version that an automatic revert takes back needs to wait.
-        let is_reverted = self.job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert)
-            && self.view.job_spec(&row.job).is_some_and(|version| !version.stable);
+        let is_reverted = is_automatic_revert(self.job) && self.view.job_spec(&row.job).is_some_and(|version| !version.stable);
         let windows = if self.progress.skips_windows || row.is_client_terminal() || is_reverted { &[] } else { windows };
         let opening = match next_opening(windows, node, self.now) {
             Ok(opening) => opening,
@@ -275,11 +270,11 @@ impl Release<'_> {
     fn leave_out_after_failures(&self, instances: &mut [FleetInstance]) {
         let mut broken_sites: BTreeMap<String, Arc<Node>> = BTreeMap::new();
         let mut unprepared: BTreeMap<NodeId, Text> = BTreeMap::new();
-        for FleetInstance { allocation: row, node, state, is_outdated, .. } in instances.iter() {
+        for FleetInstance { allocation: row, node, state, is_outdated, works, .. } in instances.iter() {
             let is_unproved = row.job == self.job.reference() && row.deployment.is_some() && row.health() != Some(true);
             match state {
                 InstanceState::Failed(cause) if *is_outdated => _ = unprepared.insert(node.id, cause.clone()),
-                InstanceState::Failed(_) if !works(row) => _ = broken_sites.insert(node.site_or_name().into(), Arc::clone(node)),
+                InstanceState::Failed(_) if !works => _ = broken_sites.insert(node.site_or_name().into(), Arc::clone(node)),
                 InstanceState::Away if is_unproved && has_started(row) => {
                     _ = broken_sites.insert(node.site_or_name().into(), Arc::clone(node));
                 }
@@ -303,14 +298,14 @@ fn change_one_node_of_each_site(instances: &mut [FleetInstance]) {
     let downloading: BTreeSet<NodeId> =
         instances.iter().filter(|row| row.state == InstanceState::Downloading).map(|row| row.node.id).collect();
     let mut changing: BTreeMap<String, (u8, NodeId)> = BTreeMap::new();
-    for FleetInstance { allocation, node, state, .. } in instances.iter_mut() {
+    for FleetInstance { node, state, works, .. } in instances.iter_mut() {
         let order = match state {
             InstanceState::Next if downloading.contains(&node.id) => {
                 *state = InstanceState::Downloading;
                 continue;
             }
             InstanceState::Starting => 0,
-            InstanceState::Next => 1 + u8::from(works(allocation)),
+            InstanceState::Next => 1 + u8::from(*works),
             _ => continue,
         };
         let first = changing.entry(node.site_or_name().into()).or_insert((order, node.id));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::survey::{FleetInstance, InstanceState, Survey, works};
+use super::survey::{FleetInstance, InstanceState, Survey};
 use pannier_model::NodeId;
 use pannier_model::deployment::description;
 use pannier_model::fleet::StageState;
@@ -49,7 +49,7 @@ impl Survey {
         if !stage.observe.is_zero() && observed_until.is_some_and(|until| until > now) {
             return Verdict::Wait(StageState::Observing, observed_until);
         }
-        let ailing = updated.iter().filter(|rows| !rows.iter().all(|row| works(&row.allocation))).count();
+        let ailing = updated.iter().filter(|rows| !rows.iter().all(|row| row.works)).count();
         if !stage.observe.is_zero() && (failed + ailing > stage.max_failures as usize || updated.len() - ailing < needed) {
             return Verdict::Wait(StageState::Updating, Some(now + RECHECK));
         }
@@ -58,6 +58,15 @@ impl Survey {
             Some(_) => Verdict::NextStage,
             None => Verdict::Finished,
         }
+    }
+
+    /// Why the nodes that have missed a release must not go on to get it: it has broken more of them than their stage allows.
+    pub(super) fn late_failures(&self) -> Option<String> {
+        let is_broken =
+            |instance: &FleetInstance| self.failures.contains_key(&instance.node.id) && !instance.is_outdated && !instance.works;
+        let is_at_risk = |instance: &FleetInstance| instance.state == InstanceState::Next && instance.works;
+        let must_halt = self.instances.iter().any(is_broken) && self.instances.iter().any(is_at_risk);
+        if must_halt { self.excess_failures(self.stages.len()) } else { None }
     }
 
     /// A node of an earlier stage that has returned late delays only the end of the release.

@@ -28,7 +28,10 @@ pub fn release_warnings(view: &dyn StateView, job: &Job, now: Timestamp) -> Vec<
         return Vec::new();
     }
     let allocations = view.allocations_of_job(&job.key);
-    let in_use = allocations.iter().filter(|row| is_instance(job, row)).filter_map(|row| Some((row.node_id, view.node(row.node_id)?)));
+    let in_use = allocations
+        .iter()
+        .filter(|row| is_instance(job, row) || !row.is_terminal())
+        .filter_map(|row| Some((row.node_id, view.node(row.node_id)?)));
     let mut nodes: BTreeMap<NodeId, Arc<Node>> = in_use.collect();
     let held = nodes.values().filter_map(|node| Some((node, node.hold_at(now)?)));
     let mut warnings = first_of(held.map(|(node, hold)| {

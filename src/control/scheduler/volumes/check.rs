@@ -82,6 +82,7 @@ impl VolumeCheck<'_> {
         if added.disk > MebiBytes::ZERO && taken + self.requested_disk + added.disk > fleet.available(ord).disk {
             return Some(Obstacle::Disk(added.disk));
         }
-        (is_new && self.sharing.as_ref().is_some_and(|sharing| !sharing.allows(fleet, ord))).then_some(Obstacle::Sharing)
+        let has_volumes = |other| self.uses.iter().all(|(wanted, named)| named.admit(wanted, fleet.node(other)).is_ok());
+        (is_new && self.sharing.as_ref().is_some_and(|sharing| !sharing.allows(fleet, ord, has_volumes))).then_some(Obstacle::Sharing)
     }
 }

@@ -5,6 +5,7 @@ mod advice;
 mod check;
 mod left;
 mod node_choice;
+mod own_writers;
 mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ pub use advice::explain_absent_node;
 pub use check::VolumeCheck;
 pub use left::note_left_volumes;
 pub use node_choice::node_for_volume;
+pub use own_writers::displace_own_writers;
 
 /// Whether the group asks for a volume that the cluster manages.
 pub fn is_managed(view: &dyn StateView, job: &Job, group: &TaskGroup) -> bool {

@@ -30,9 +30,13 @@ pub struct Preemptible {
 
 impl Preemptible {
     fn of(view: &dyn StateView, job: &Job) -> Self {
-        let limit = job.priority.checked_sub(MIN_PRIORITY_GAP).filter(|_| view.config().preempts(job.job_type));
-        let Some(limit) = limit else { return Self::default() };
-        let yields = |row: &Arc<Allocation>| !row.is_terminal() && view.job(&row.job.key).is_some_and(|other| other.priority <= limit);
+        if !view.config().preempts(job.job_type) {
+            return Self::default();
+        }
+        let Some(limit) = job.priority.checked_sub(MIN_PRIORITY_GAP) else { return Self::default() };
+        let yields = |other: &Arc<Allocation>| {
+            !other.is_terminal() && other.job.key != job.key && view.job_spec(&other.job).is_none_or(|version| version.priority <= limit)
+        };
         let sum_on = |node| {
             view.allocations_on_node(node).into_iter().filter(yields).map(|row| row.requested).fold(ResourceRequest::default(), fit::add)
         };
@@ -64,7 +68,8 @@ impl Sharing {
         Some(Self::Room { requested, profiles, preemptible: Preemptible::of(volumes.view, job) })
     }
 
-    pub fn allows(&self, fleet: &Fleet, ord: NodeOrd) -> bool {
+    /// `has_volumes` says whether a node can give the instance its volumes.
+    pub fn allows(&self, fleet: &Fleet, ord: NodeOrd, has_volumes: impl Fn(NodeOrd) -> bool) -> bool {
         match self {
             Self::Node(node) => fleet.node(ord).id == *node,
             Self::Room { requested, profiles, preemptible } => {
@@ -72,10 +77,10 @@ impl Sharing {
                     fleet.has_capacity(ord, fit::subtract(fleet.effective_request(ord, *requested), freed))
                         && profiles.iter().all(|profile| profile.allows(fleet, ord, None))
                 };
-                let has_room = |ord| fleet.node(ord).is_placeable() && fits(ord, ResourceRequest::default());
+                let has_room = |ord| fleet.node(ord).is_placeable() && has_volumes(ord) && fits(ord, ResourceRequest::default());
                 let is_needed =
                     preemptible.is_needed.get_or_init(|| !preemptible.by_node.keys().filter_map(|id| fleet.ord(*id)).any(has_room));
-                let freed = preemptible.by_node.get(&fleet.node(ord).id).filter(|_| *is_needed);
+                let freed = if *is_needed { preemptible.by_node.get(&fleet.node(ord).id) } else { None };
                 fits(ord, freed.copied().unwrap_or_default())
             }
         }

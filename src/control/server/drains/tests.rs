@@ -1,10 +1,14 @@
 //! Which allocations leave a draining node, and when.
 
 use super::*;
-use pannier_model::allocation::DeploymentHealth;
 use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
 use pannier_model::node::DrainStrategy;
-use pannier_model::{AllocClientStatus, AllocationUpdate, Plan, TaskState, fixtures};
+use pannier_model::policy::MigrateStrategy;
+use pannier_model::{AllocClientStatus, AllocationUpdate, Plan, TaskRunState, TaskState, fixtures};
+
+fn step(state: &State, now: Timestamp) -> Step {
+    super::step(state, &Permits::new(), now)
+}
 
 /// Seconds since the epoch.
 const fn at(seconds: i64) -> Timestamp {
@@ -272,28 +276,10 @@ fn instances_that_were_never_healthy_leave_one_after_the_other() {
 }
 
 #[test]
-fn the_verdict_of_a_deployment_counts_as_long_as_it_is_good() {
-    let (state, replacement) = replaced();
-    let row = state.allocation(replacement).unwrap();
-    let healthy_from = |healthy| {
-        let mut row = Allocation::clone(row);
-        row.deployment_health = Some(DeploymentHealth { healthy, canary: false, timestamp: at(31), modify_index: 1 });
-        healthy_from(&state, &row, &MigrateStrategy::default(), row.modify_time)
-    };
-    let by_its_tasks = healthy_from(None);
-    assert!(by_its_tasks.is_some_and(|from| from > at(31)));
-    assert_eq!(healthy_from(Some(true)), Some(row.create_time));
-    assert_eq!(healthy_from(Some(false)), by_its_tasks, "late is not never");
-}
-
-#[test]
-fn an_instance_of_a_rebooting_machine_is_not_healthy_despite_its_verdict() {
-    let (state, replacement) = replaced();
-    let mut row = Allocation::clone(state.allocation(replacement).unwrap());
-    row.deployment_health = Some(DeploymentHealth { healthy: Some(true), canary: false, timestamp: at(31), modify_index: 1 });
-    let halted = TaskState { state: TaskRunState::Pending, started_at: Some(at(30)), ..TaskState::default() };
-    row.task_states = [("main".into(), halted)].into_iter().collect();
-    assert_eq!(healthy_from(&state, &row, &MigrateStrategy::default(), at(1_000)), None);
+fn a_drain_shares_its_budget_with_other_acts() {
+    let state = draining(JobType::Service, 3, 1, None);
+    let restarting = state.allocations().last().unwrap().id;
+    assert_eq!(super::step(&state, &[restarting].into(), at(24)).leave, [restarting], "only the instance that is away anyway may move");
 }
 
 #[test]

@@ -105,8 +105,13 @@ impl Controller for Rebalancer {
         (self.is_running, self.next) = (run.is_some(), None);
         let Some(run) = run else { return Ok(()) };
         let awaits_downloads = Box::pin(server.raft().can_use_level(Rebalance::NEWER_REASONS_SINCE)).await;
-        let (began, now) = (Instant::now(), Timestamp::now());
-        let step = blocking::in_place(|| step::step(&state, run, awaits_downloads, now));
+        let passage = server.gate.enter().await;
+        let state = server.store().load();
+        let began = Instant::now();
+        let now = Timestamp::now();
+        let step = blocking::in_place(|| step::step(&state, run, &passage.permits, awaits_downloads, now));
+        server.gate.permit(step.leave.iter().copied());
+        drop(passage);
         (self.took, self.next) = (began.elapsed(), step.next);
         let failed = |error: ServerError| RoundError::new("the rebalancing cannot continue yet", error);
         if step.run.moves != run.moves {
@@ -146,6 +151,7 @@ impl Controller for Rebalancer {
         tokio::select! {
             () = changed(&mut self.runs) => {}
             () = changed(&mut self.applied), if self.is_running => {}
+            () = sleep(crate::gate::RECHECK), if self.is_running => {}
             () = until(self.next) => {}
         }
     }

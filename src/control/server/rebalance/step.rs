@@ -1,15 +1,16 @@
 //! Decides which moves of a run have ended, and which start now. It is a pure function of the state and the time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::View;
 use crate::downloads::moves;
-use crate::drains::{MigrationLimit, healthy_from};
+use crate::gate::MoveBudgets;
 use pannier_model::download::{Download, DownloadStatus};
 use pannier_model::policy::MigrateStrategy;
 use pannier_model::rebalance::{Move, Rebalance, Skip, Stage};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, EvalStatus};
 use pannier_scheduler::MoveCheck;
+use pannier_scheduler::budget::Permits;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -27,7 +28,7 @@ pub struct Step {
 }
 
 /// `awaits_downloads`: whether all servers know moves that wait for downloads.
-pub fn step(state: &State, run: &Rebalance, awaits_downloads: bool, now: Timestamp) -> Step {
+pub fn step(state: &State, run: &Rebalance, permits: &Permits, awaits_downloads: bool, now: Timestamp) -> Step {
     let (mut run, mut times) = (run.clone(), Vec::new());
     let (mut moving, mut is_placing) = (0, false);
     for row in &mut run.moves {
@@ -46,7 +47,7 @@ pub fn step(state: &State, run: &Rebalance, awaits_downloads: bool, now: Timesta
     }
     // The room on a target is known only when earlier moves have taken theirs.
     let (leave, downloads) =
-        if is_placing { Default::default() } else { start(state, &mut run, moving, awaits_downloads, now, &mut times) };
+        if is_placing { Default::default() } else { start(state, &mut run, permits, moving, awaits_downloads, now, &mut times) };
     Step { run, leave, downloads, next: times.into_iter().filter(|time| *time > now).min() }
 }
 
@@ -66,18 +67,18 @@ fn progress(
     let Some(migrate) = strategy(state, row) else { return Stage::Skipped(Skip::Outdated) };
     let old = state.allocation(row.alloc);
     let is_open = |status| matches!(status, EvalStatus::Pending | EvalStatus::Blocked);
-    let healthy_at = match successor {
+    let health = match successor {
         // The leader has changed between the two writes of a start.
         None if old.is_some_and(|old| !old.is_terminal() && !old.desired_transition.migrate) => return Stage::Waiting,
         None if !state.evaluations_of_job(&row.job).any(|evaluation| is_open(evaluation.status)) => return Stage::Skipped(Skip::Outdated),
         None => None,
         Some(new) if matches!(new.client_status, AllocClientStatus::Failed | AllocClientStatus::Lost) => return Stage::Failed,
         Some(new) if new.is_server_terminal() => return Stage::Skipped(Skip::Outdated),
-        Some(new) => healthy_from(state, new, &migrate, now),
+        Some(new) => Some(state.health_after_move(new, now)),
     };
     let deadline = since + migrate.healthy_deadline;
-    times.extend(healthy_at.into_iter().chain([deadline]));
-    let is_healthy = healthy_at.is_some_and(|at| at <= now);
+    times.extend(health.iter().filter_map(|health| health.changes_at).chain([deadline]));
+    let is_healthy = health.is_some_and(|health| health.is_healthy());
     // Later moves may need the room of the old instance.
     if is_healthy && (now >= deadline || old.is_none_or(|old| !old.occupies())) {
         Stage::Done
@@ -92,13 +93,20 @@ fn progress(
 fn start(
     state: &State,
     run: &mut Rebalance,
+    permits: &Permits,
     moving: usize,
     awaits_downloads: bool,
     now: Timestamp,
     times: &mut Vec<Timestamp>,
 ) -> (Vec<AllocId>, Vec<Download>) {
     let view = View(state);
-    let (mut check, mut limits, mut leave, mut downloads) = (None, BTreeMap::new(), Vec::new(), Vec::new());
+    let mut check = None;
+    let mut budgets = MoveBudgets::new(state, permits, now);
+    let mut leave = Vec::new();
+    let mut downloads = Vec::new();
+    // A drain needs the same budget, and goes first.
+    let on_draining = state.nodes().filter(|node| node.drain.is_some()).flat_map(|node| state.allocations_on_node(node.id));
+    let drained: BTreeSet<_> = on_draining.filter(|other| other.occupies()).map(|other| (&other.job.key, &other.group)).collect();
     // Moves that cannot start now, each with the reason and the time until which it may wait.
     let mut stalled = Vec::new();
     for row in run.moves.iter_mut().filter(|row| row.stage == Stage::Waiting) {
@@ -110,14 +118,8 @@ fn start(
             row.stage = Stage::Skipped(Skip::Outdated);
             continue;
         };
-        let limit = limits.entry((row.job.clone(), row.group.clone())).or_insert_with(|| {
-            let limit = MigrationLimit::of(state, &BTreeSet::new(), old, now);
-            times.extend(limit.next);
-            // A drain counts on the same limit, and goes first.
-            let is_draining = |other: &Allocation| other.occupies() && state.node(other.node_id).is_some_and(|node| node.drain.is_some());
-            if state.allocations_of_job(&row.job).any(|other| other.group == row.group && is_draining(other)) { 0 } else { limit.capacity }
-        });
-        if *limit == 0 || healthy_from(state, old, &migrate, now).is_none_or(|at| at > now) {
+        let is_refused = budgets.obstacle(old).is_some() || drained.contains(&(&old.job.key, &old.group));
+        if is_refused || !state.health_after_move(old, now).is_healthy() {
             stalled.push((row, Skip::Unhealthy, run.updated_at + migrate.healthy_deadline));
             continue;
         }
@@ -128,7 +130,7 @@ fn start(
         }
         match check.get_or_insert_with(|| MoveCheck::new(&view)).reserve(row) {
             Ok(()) => {
-                *limit -= 1;
+                budgets.take(old);
                 if let Some(download) = download.filter(|download| download.status != DownloadStatus::Complete) {
                     downloads.push(download);
                 } else {
@@ -140,6 +142,7 @@ fn start(
             Err(reason) => row.stage = Stage::Skipped(reason),
         }
     }
+    times.extend(budgets.changes_at());
     if moving == 0 && leave.is_empty() && downloads.is_empty() {
         // A move that waits for health may still free the room that another one needs.
         match stalled.iter().map(|(.., until)| *until).max().filter(|until| *until > now) {

@@ -19,7 +19,7 @@ use pannier_util::clock::Timestamp;
 const START: Timestamp = Timestamp(1_000_000_000_000);
 
 fn step(state: &State, run: &Rebalance, now: Timestamp) -> Step {
-    super::step::step(state, run, true, now)
+    super::step::step(state, run, &Default::default(), true, now)
 }
 
 fn after(seconds: u64) -> Timestamp {

@@ -63,10 +63,14 @@ impl Controller for Scheduler {
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        let mut passage = server.gate.enter().await;
+        self.pipeline.set_permits(std::mem::take(&mut passage.permits));
         self.read_feed(server);
         // Placing thousands of instances takes milliseconds of computation. Other tasks of this worker can run meanwhile.
         let now = Timestamp::now();
         let Step { decided, proposals } = blocking::in_place(|| self.pipeline.step(&self.state, random_u128(), now));
+        server.gate.permit(self.pipeline.take_updated());
+        drop(passage);
         if decided > 0 {
             server.server_metrics.decisions.record(Timestamp::now().since(now));
             debug!(evaluations = decided, elapsed_us = Timestamp::now().since(now).as_micros(), "decided");

@@ -14,8 +14,9 @@ use super::burst::{self, Burst};
 use super::entries::{self, Entry, Limits};
 use super::pending::Pending;
 use crate::View;
-use pannier_model::{EvalStatus, Evaluation, JobKey, Plan, neighbours};
+use pannier_model::{AllocId, EvalStatus, Evaluation, JobKey, Plan, StopReason, neighbours};
 use pannier_scheduler::Scheduler;
+use pannier_scheduler::budget::Permits;
 use pannier_state::State;
 use pannier_state::store::Publication;
 use pannier_util::clock::Timestamp;
@@ -55,6 +56,8 @@ pub struct PlanPipeline {
     in_flight: Vec<InFlight>,
     burst: Burst,
     limits: Limits,
+    /// See [`Self::take_updated`].
+    updated: Vec<AllocId>,
 }
 
 struct Decision {
@@ -84,7 +87,24 @@ struct InFlight {
 impl PlanPipeline {
     pub fn new(state: &State, limits: Limits) -> Self {
         let pending = Pending::from_state(state);
-        Self { scheduler: Scheduler::new(), pending, ready: VecDeque::new(), in_flight: Vec::new(), burst: Burst::default(), limits }
+        Self {
+            scheduler: Scheduler::new(),
+            pending,
+            ready: VecDeque::new(),
+            in_flight: Vec::new(),
+            burst: Burst::default(),
+            limits,
+            updated: Vec::new(),
+        }
+    }
+
+    pub fn set_permits(&mut self, permits: Permits) {
+        self.scheduler.set_permits(permits);
+    }
+
+    /// The instances that the decisions since the last call stop for an update.
+    pub fn take_updated(&mut self) -> Vec<AllocId> {
+        std::mem::take(&mut self.updated)
     }
 
     pub fn note(&mut self, publication: &Publication) {
@@ -128,7 +148,7 @@ impl PlanPipeline {
     }
 
     fn decide(&mut self, state: &State, seed: u128, now: Timestamp) -> usize {
-        let Self { scheduler, pending, ready, in_flight, limits, .. } = self;
+        let Self { scheduler, pending, ready, in_flight, limits, updated, .. } = self;
         let parts = || ready.iter().flat_map(|decision| &decision.parts);
         let held: BTreeSet<&JobKey> =
             in_flight.iter().map(|entry| &entry.jobs).chain(parts().map(|ready| &ready.entry.jobs)).flatten().collect();
@@ -144,6 +164,8 @@ impl PlanPipeline {
         }
         let view = View(state);
         let plans = scheduler.process_each(&view, &evaluations, seed, now);
+        let stops = plans.iter().flat_map(|(_, plan)| &plan.stops);
+        updated.extend(stops.filter(|stop| *stop.description == *StopReason::Updated.code()).map(|stop| stop.alloc));
         // The plan of an `all_at_once` job must be applied completely or not at all.
         let is_whole = |plan: &Plan| plan.placements.iter().any(|row| state.job(&row.job.key).is_some_and(|job| job.all_at_once));
         let parts: VecDeque<Ready> = (0..)

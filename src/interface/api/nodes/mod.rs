@@ -107,7 +107,7 @@ pub async fn hold(call: Call) -> HandlerResult {
     if request.reason.trim().is_empty() || request.reason.len() > MAX_REASON {
         return Err(ApiError::bad_request(format!("a hold needs a reason of up to {MAX_REASON} bytes")));
     }
-    let hold = Hold { reason: request.reason.into(), until: Timestamp::now() + duration };
+    let hold = Hold::new(request.reason.into(), Timestamp::now() + duration);
     let change = call.api.server.submit(HoldNode { id: call.id(NOT_FOUND)?, hold: Some(hold) }).await?;
     changed(&call, &change)
 }

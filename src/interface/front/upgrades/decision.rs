@@ -239,7 +239,7 @@ mod tests {
     fn a_node_waits_for_its_hold_and_its_window_and_proves_nothing_meanwhile() {
         let mut fleet = Fleet::new(&[("a", 0), ("b", 1)]);
         fleet.upgrade.stages[0].windows = Some(vec!["02:00-03:00".into()]);
-        fleet.nodes[0].hold = Some(Box::new(Hold { reason: "sale".into(), until: fleet.now + Duration::from_secs(3600) }));
+        fleet.nodes[0].hold = Some(Box::new(Hold::new("sale".into(), fleet.now + Duration::from_secs(3600))));
         assert!(fleet.after(0).is_empty() && fleet.upgrade.state == StageState::WaitingForNodes);
         assert!(fleet.after(3600).is_empty() && fleet.upgrade.state == StageState::WaitingForWindow);
         assert_eq!(fleet.after(3600), [0]);

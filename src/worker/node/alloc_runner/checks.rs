@@ -183,7 +183,7 @@ impl AllocRunner {
     pub(super) fn checks_satisfied_since(&self) -> Option<Timestamp> {
         let mut machines = self.tasks.slots.values().map(|slot| &slot.machine);
         let is_stopping = machines.any(|machine| machine.state().state == TaskRunState::Running && !machine.is_running());
-        self.checks.satisfied_since().filter(|_| !is_stopping)
+        if is_stopping { None } else { self.checks.satisfied_since() }
     }
 
     fn wanted_checks(&self) -> BTreeMap<CheckKey, DesiredCheck> {
@@ -255,7 +255,7 @@ impl AllocRunner {
             let event_task = check.event_task.clone();
             tracing::debug!(job = %self.assignment.job.key.id, check = %check.spec.name, status, "a check has a new status");
             let message = format!("Check \"{}\" is {status}: {first_line}", check.spec.name);
-            let event = event::check(now, message, key.code(), check.machine.status());
+            let event = event::check(now, message, key.code(), check.machine.status(), check.spec.on_update == OnUpdate::Ignore);
             self.feed(&event_task, TaskInput::Record(event));
         }
     }

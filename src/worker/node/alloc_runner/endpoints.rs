@@ -49,7 +49,7 @@ impl AllocRunner {
             slot.templates.spawn(tokens.renew(on_change.clone()));
         }
         if !templates.is_empty() {
-            slot.templates.spawn(templates.watch(on_change, move |is_outdated| report(TaskReport::Outdated(is_outdated))));
+            slot.templates.spawn(templates.watch(on_change, move |freshness| report(TaskReport::Outdated(freshness))));
         }
     }
 

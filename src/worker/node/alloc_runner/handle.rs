@@ -13,7 +13,7 @@ use crate::checks::Finding;
 use crate::error::NodeError;
 use crate::task_runner::Control;
 use crate::task_runner::launch::{LaunchOutcome, TaskFacts};
-use crate::templates::{ChangeAction, ChangeScript};
+use crate::templates::{ChangeAction, ChangeScript, Freshness};
 use pannier_model::event_cause::EventCause;
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::{AllocClientStatus, AllocId, MebiBytes, TaskState, Text};
@@ -121,7 +121,7 @@ pub enum TaskReport {
     /// The properties of a task that an earlier agent started.
     Described(Box<TaskFacts>),
     /// Whether a template with `change_mode = "restart"` has another text than the task started with.
-    Outdated(bool),
+    Outdated(Freshness),
     /// The file of a template or a token has changed.
     TemplateChanged(ChangeAction),
     /// The script of a template has ended. `None` means success.

@@ -1,10 +1,8 @@
-//! Deployment health of an allocation: it is healthy after its tasks have run and its checks have passed without interruption for
-//! `min_healthy_time`.
-
-use std::time::Duration;
+//! Records for a deployment whether an allocation has become healthy in time. `pannier_model::verdict` says what healthy means.
 
 use pannier_model::allocation::HealthReport;
-use pannier_model::policy::{HealthCheck, UpdateStrategy};
+use pannier_model::policy::HealthCheck;
+use pannier_model::verdict::Observation;
 use pannier_model::{Allocation, DeploymentId, Task, TaskGroup, TaskRunState, TaskState};
 use pannier_util::clock::Timestamp;
 
@@ -12,10 +10,8 @@ use pannier_util::clock::Timestamp;
 #[derive(Clone, Debug)]
 pub struct HealthWatcher {
     deployment: DeploymentId,
-    min_healthy_time: Duration,
+    observation: Observation,
     deadline: Timestamp,
-    /// Whether the checks of the services count, too.
-    uses_checks: bool,
     /// A server that ends by itself after this time is unhealthy. `None` for other groups.
     must_run_from: Option<Timestamp>,
     verdict: Option<bool>,
@@ -25,16 +21,15 @@ impl HealthWatcher {
     /// `None`: there is no deployment, the health is set manually, or the servers already know the result.
     pub fn new(allocation: &Allocation, group: &TaskGroup, now: Timestamp) -> Option<Self> {
         let deployment = allocation.deployment?;
-        let update = group.update.clone().unwrap_or_default();
-        let UpdateStrategy { health_check, min_healthy_time, healthy_deadline, .. } = update;
-        if allocation.health().is_some() || health_check == HealthCheck::Manual {
+        let is_manual = group.update.as_ref().is_some_and(|update| update.health_check == HealthCheck::Manual);
+        if allocation.health().is_some() || is_manual {
             return None;
         }
+        let observation = Observation::of_update(group);
         Some(Self {
             deployment,
-            min_healthy_time,
-            deadline: now + healthy_deadline,
-            uses_checks: health_check == HealthCheck::Checks,
+            observation,
+            deadline: now + observation.healthy_deadline,
             must_run_from: group.is_server().then_some(now),
             verdict: None,
         })
@@ -59,7 +54,7 @@ impl HealthWatcher {
         if self.verdict.is_some() {
             return None;
         }
-        let mut running_since = if self.uses_checks { passing_since } else { Some(Timestamp::default()) };
+        let mut lasting = Vec::new();
         for (task, state) in tasks {
             if state.failed {
                 self.verdict = Some(false);
@@ -73,15 +68,9 @@ impl HealthWatcher {
                 self.verdict = Some(false);
                 return None;
             }
-            // A task that has finished or was stopped does what was asked of it.
-            let since = if state.is_stopped() {
-                state.started_at.or(state.finished_at)
-            } else {
-                state.started_at.filter(|_| state.state == TaskRunState::Running)
-            };
-            running_since = running_since.zip(since).map(|(latest, since)| latest.max(since));
+            lasting.push(state);
         }
-        let healthy_at = running_since.map(|since| since + self.min_healthy_time);
+        let healthy_at = self.observation.healthy_at(lasting, passing_since);
         if healthy_at.is_some_and(|at| now >= at && at <= self.deadline) {
             self.verdict = Some(true);
             return None;
@@ -96,6 +85,8 @@ impl HealthWatcher {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::testing;
 
@@ -113,7 +104,7 @@ mod tests {
         let job = testing::service_job("web");
         let mut allocation = testing::allocation(&job, "group");
         allocation.deployment = Some(DeploymentId(7));
-        let group = &job.groups[0];
+        let group = &TaskGroup { update: Some(Default::default()), ..job.groups[0].clone() };
         (HealthWatcher::new(&allocation, group, at(0)).unwrap(), group.tasks[0].clone())
     }
 

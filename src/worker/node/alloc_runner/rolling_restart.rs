@@ -1,4 +1,4 @@
-//! Restarts tasks whose templates have changed, at most `update.max_parallel` instances of the group at a time.
+//! Restarts tasks whose templates have changed, when the leader allows it.
 //!
 //! The allocation waits for a turn, restarts, and holds the turn until it is healthy again or `healthy_deadline` has passed. It does not
 //! wait if it serves nobody anyway: the new data may be what all instances need to become healthy.
@@ -12,20 +12,23 @@ use super::handle::AllocMessage;
 use super::runner::AllocRunner;
 use super::turn_requests::{TurnRequests, TurnResponse};
 use crate::task_runner::{EventCause, RestartReason, TaskInput};
+use crate::templates::Freshness;
 use pannier_model::policy::{HealthCheck, UpdateStrategy};
+use pannier_model::verdict::Observation;
 use pannier_model::{JobType, Text, event_kind};
 use pannier_runtime::driver::LaunchEvent;
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 
-/// While the servers do not respond, the first `max_parallel` instances restart after this time, the next ones after twice this time, and
-/// so on.
+/// While the servers do not respond, only instances with expired texts restart: the first `max_parallel` after this time, the next ones
+/// after twice this time, and so on.
 const SILENCE_STEP: Duration = Duration::from_secs(30);
 
 /// A turn that the allocation waits for or holds. Dropping it releases the turn.
 pub struct Turn {
     id: u64,
     phase: Phase,
+    has_expired: bool,
     /// When the phase began.
     since: Timestamp,
     /// When the health has to be checked again.
@@ -63,7 +66,9 @@ impl AllocRunner {
             return self.restart(&outdated);
         };
         let now = self.clock.now();
-        let mut turn = self.turn.take().unwrap_or_else(|| self.new_turn(&update, now));
+        let has_expired = self.has_expired_text();
+        let open = self.turn.take().filter(|turn| turn.phase != Phase::Waiting || turn.has_expired == has_expired);
+        let mut turn = open.unwrap_or_else(|| self.new_turn(&update, now));
         if turn.phase != Phase::Holding {
             if outdated.is_empty() {
                 return;
@@ -101,37 +106,45 @@ impl AllocRunner {
         match response {
             TurnResponse::Granted => turn.phase = Phase::Granted,
             TurnResponse::Delayed => {
-                let message = "A template has changed; waiting for the turn to restart (update.max_parallel)";
+                let message = "A template has changed; waiting for the turn to restart (`pannier job status` names a longer wait)";
                 self.note(&self.outdated_tasks(), message);
             }
         }
     }
 
     fn outdated_tasks(&self) -> Vec<Text> {
-        let outdated = self.tasks.slots.iter().filter(|(_, slot)| slot.is_outdated && slot.machine.is_running());
+        let outdated = self.tasks.slots.iter().filter(|(_, slot)| slot.freshness != Freshness::Current && slot.machine.is_running());
         outdated.map(|(name, _)| name.clone()).collect()
     }
 
-    /// The group's `update` block; `None`: all instances may restart at once.
+    fn has_expired_text(&self) -> bool {
+        self.tasks.slots.values().any(|slot| slot.freshness == Freshness::Expired && slot.machine.is_running())
+    }
+
+    /// The group's `update` block; `None`: the instance needs no turn.
     fn rolling_update(&self) -> Option<UpdateStrategy> {
         let group = self.group()?;
-        let is_system = self.assignment.job.job_type == JobType::System;
-        group.update.clone().filter(|update| update.max_parallel > 0 && (is_system || group.max_scaled_count() > update.max_parallel))
+        let update = group.update.clone().filter(|update| update.max_parallel > 0)?;
+        let is_limited = self.assignment.job.job_type == JobType::System || group.max_scaled_count() > update.max_parallel;
+        // A hold, a stage or a window may delay even a single instance.
+        (is_limited || !self.has_expired_text()).then_some(update)
     }
 
     fn new_turn(&mut self, update: &UpdateStrategy, now: Timestamp) -> Turn {
         let id = random_u128() as u64;
+        let has_expired = self.has_expired_text();
         let requests = TurnRequests {
             link: Arc::clone(&self.shared.link),
             node: self.shared.node.load().id,
             allocation: self.id(),
             turn: id,
+            has_expired,
             silence_limit: SILENCE_STEP.saturating_mul(self.assignment.allocation.index / update.max_parallel + 1),
         };
         let (is_held, receiver) = watch::channel(false);
         let sender = self.sender.clone();
         self.work.spawn(requests.run(receiver, move |response| drop(sender.send(AllocMessage::Turn { id, response }))));
-        Turn { id, phase: Phase::Waiting, since: now, due: None, is_held }
+        Turn { id, phase: Phase::Waiting, has_expired, since: now, due: None, is_held }
     }
 
     /// Only probes from `since` on count: an earlier one may be from before the task listened.
@@ -143,30 +156,31 @@ impl AllocRunner {
 
     /// When to look again at an allocation that restarted at `since`; `None`: its turn is over.
     fn hold_until(&mut self, update: &UpdateStrategy, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
-        // A failed allocation keeps its turn: the new data may make the others fail, too.
+        // A failed allocation keeps its turn, because a leader before level 17 would go on with the others.
         let has_failed = self.tasks.slots.values().any(|slot| slot.machine.state().failed);
-        let healthy_at = self.running_since(update).map(|since| since + update.min_healthy_time);
+        let healthy_at = self.healthy_at();
         if self.forget || (self.stop.is_some() && !has_failed) || healthy_at.is_some_and(|at| at <= now) {
             return None;
         }
         let deadline = since + update.healthy_deadline;
         if deadline <= now {
             let running = self.tasks.slots.iter().filter(|(_, slot)| slot.machine.is_running()).map(|(name, _)| name.clone());
-            self.note(&running.collect::<Vec<_>>(), "Not healthy within healthy_deadline after the restart; the next instance may restart");
+            self.note(&running.collect::<Vec<_>>(), "Not healthy within healthy_deadline after the restart");
             return None;
         }
         Some(healthy_at.map_or(deadline, |at| at.min(deadline)))
     }
 
-    /// Since when all main tasks and sidecars run and their checks pass.
-    fn running_since(&self, update: &UpdateStrategy) -> Option<Timestamp> {
-        let passing = if update.health_check == HealthCheck::TaskStates { Timestamp::default() } else { self.checks_satisfied_since()? };
-        let mut lasting = self.group()?.tasks.iter().filter(|task| task.is_main() || task.is_sidecar());
-        lasting.try_fold(passing, |latest, task| {
+    /// When the allocation is healthy if nothing changes.
+    fn healthy_at(&self) -> Option<Timestamp> {
+        let group = self.group()?;
+        let mut lasting = Vec::new();
+        for task in group.tasks.iter().filter(|task| task.is_main() || task.is_sidecar()) {
             // The checks of a task begin when its environment is known.
             let slot = self.tasks.slots.get(&task.name).filter(|slot| slot.machine.is_running() && slot.environment.is_some())?;
-            Some(latest.max(slot.machine.state().started_at?))
-        })
+            lasting.push(slot.machine.state());
+        }
+        Observation::of_restart(group).healthy_at(lasting, self.checks_satisfied_since())
     }
 
     fn restart(&mut self, tasks: &[Text]) {

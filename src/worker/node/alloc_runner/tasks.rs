@@ -12,6 +12,7 @@ use super::coordinator::{Stage, TaskView};
 use crate::alloc_network::AttachedNetwork;
 use crate::task_runner::event;
 use crate::task_runner::{TaskEffect, TaskInput, TaskMachine, TaskRecord};
+use crate::templates::Freshness;
 use pannier_model::{TaskState, Text};
 use pannier_runtime::driver::{ExitRecord, Recovered, TaskHandle};
 use pannier_util::clock::Timestamp;
@@ -36,8 +37,8 @@ pub struct TaskSlot {
     pub digest: Option<Text>,
     /// Background work for the running task: templates, tokens and its API socket. Dropping the set ends the work.
     pub templates: JoinSet<()>,
-    /// The task has to restart because a template has changed.
-    pub is_outdated: bool,
+    /// Whether the task has to restart because a template has changed.
+    pub freshness: Freshness,
     /// The servers are being asked when the task is drained.
     pub awaits_drain: bool,
     /// Resolves (with an error) when the previous start is cleaned up.
@@ -59,7 +60,7 @@ impl TaskSlot {
             environment: None,
             digest: None,
             templates: JoinSet::new(),
-            is_outdated: false,
+            freshness: Freshness::Current,
             awaits_drain: false,
             releasing: None,
             start: 0,
@@ -139,7 +140,7 @@ impl TaskSlot {
         self.cancel = None;
         self.environment = None;
         self.templates = JoinSet::new();
-        self.is_outdated = false;
+        self.freshness = Freshness::Current;
         self.awaits_drain = false;
         self.handle.take()
     }

@@ -26,7 +26,9 @@ pub struct TurnRequests {
     pub node: NodeId,
     pub allocation: AllocId,
     pub turn: u64,
-    /// The turn counts as granted when the servers have not answered for this long.
+    /// See [`TurnRequest::has_expired`].
+    pub has_expired: bool,
+    /// The turn for an expired text counts as granted when the servers have not answered for this long.
     pub silence_limit: Duration,
 }
 
@@ -61,8 +63,8 @@ impl TurnRequests {
                 // Servers of earlier releases refuse the request: there are no turns.
                 Ok(true) | Err(LinkError::Refused(_)) => return,
                 Ok(false) => answered_at = Instant::now(),
-                Err(error) if answered_at.elapsed() >= self.silence_limit => {
-                    return tracing::warn!(alloc = %self.allocation, %error, "restarting for a changed template without the servers' consent");
+                Err(error) if self.has_expired && answered_at.elapsed() >= self.silence_limit => {
+                    return tracing::warn!(alloc = %self.allocation, %error, "restarting for changed addresses without the servers' consent");
                 }
                 Err(_) => sleep(RETRY).await,
             }
@@ -80,7 +82,15 @@ impl TurnRequests {
     }
 
     async fn send(&self, step: TurnStep) -> Result<bool, LinkError> {
-        self.link.restart_turn(self.node, TurnRequest { allocation: self.allocation, turn: self.turn, step }).await
+        let request = TurnRequest { allocation: self.allocation, turn: self.turn, step, has_expired: false };
+        // Servers before level 17 cannot read the field.
+        if self.has_expired
+            && step == TurnStep::Wait
+            && let Ok(is_held) = self.link.restart_turn(self.node, TurnRequest { has_expired: true, ..request }).await
+        {
+            return Ok(is_held);
+        }
+        self.link.restart_turn(self.node, request).await
     }
 }
 
@@ -90,13 +100,24 @@ mod tests {
     use crate::testing::FakeServers;
 
     #[tokio::test(start_paused = true)]
-    async fn only_servers_that_answer_can_delay_a_restart_for_long() {
-        for (is_reachable, grants, expected) in [(true, Some(false), None), (false, Some(false), Some(30)), (true, None, Some(0))] {
+    async fn without_its_servers_an_instance_restarts_only_for_an_expired_text() {
+        for (is_reachable, grants, has_expired, expected) in [
+            (true, Some(false), true, None),
+            (false, Some(false), false, None),
+            (false, Some(false), true, Some(30)),
+            (true, None, false, Some(0)),
+        ] {
             let servers = FakeServers::new();
             servers.reachable.send_replace(is_reachable);
             servers.grants_turns.send_replace(grants);
-            let requests =
-                TurnRequests { link: servers, node: NodeId(1), allocation: AllocId(1), turn: 1, silence_limit: Duration::from_secs(30) };
+            let requests = TurnRequests {
+                link: servers,
+                node: NodeId(1),
+                allocation: AllocId(1),
+                turn: 1,
+                has_expired,
+                silence_limit: Duration::from_secs(30),
+            };
             let begun = Instant::now();
             let waited = tokio::time::timeout(Duration::from_secs(600), requests.wait(&|_| ())).await;
             assert_eq!(waited.ok().map(|()| begun.elapsed().as_secs()), expected, "{is_reachable} {grants:?}");

@@ -149,8 +149,10 @@ pub fn progress(at: Timestamp, progress: LaunchEvent) -> TaskEvent {
 }
 
 /// The status of the check with this `code` has changed.
-pub fn check(at: Timestamp, message: String, code: String, status: ServiceStatus) -> TaskEvent {
-    event(event_kind::CHECK, at, message, &[("check", code), ("status", status.name().to_owned())])
+pub fn check(at: Timestamp, message: String, code: String, status: ServiceStatus, is_ignored: bool) -> TaskEvent {
+    let mut details = vec![("check", code), ("status", status.name().to_owned())];
+    details.extend(is_ignored.then(|| (event_kind::IGNORED_DETAIL, "true".to_owned())));
+    event(event_kind::CHECK, at, message, &details)
 }
 
 /// The status that a check had under the previous agent; passing if its event is no longer kept. `None`: no check had a result yet.

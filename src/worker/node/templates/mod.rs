@@ -35,6 +35,7 @@ use change::{Blocks, Unwritten};
 pub use change::{ChangeAction, ChangeScript};
 pub use places::Places;
 use responses::{TaskResponses, subjects_of};
+pub use watch::Freshness;
 
 const DEFAULT_MODE: u32 = 0o644;
 

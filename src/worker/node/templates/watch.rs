@@ -1,11 +1,14 @@
 //! Renders templates again while their task runs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::change::{ChangeAction, Unwritten};
 use super::{Prepared, TaskTemplates};
+use pannier_model::Text;
+use pannier_rpc::node_data::Data;
 use pannier_util::random::random_u128;
 
 /// Changes within this time are rendered together.
@@ -13,6 +16,16 @@ const BATCH_WINDOW: Duration = Duration::from_millis(20);
 
 /// Signals and scripts wait this long when a restart is due. If the restart follows at once, they are not needed.
 const RESTART_WINDOW: Duration = Duration::from_millis(500);
+
+/// The state of the files that a task gets only by a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    Current,
+    /// A variable has changed. The task can go on with the old text.
+    Outdated,
+    /// The old text has an address that is gone, or differs only in its services and nodes.
+    Expired,
+}
 
 /// The result of rendering again.
 #[derive(Default)]
@@ -49,16 +62,26 @@ impl TaskTemplates {
     ///
     /// A file whose change restarts the task is left to the next start, and `on_outdated` is called whenever the need for that restart
     /// begins or ends. The restart may wait for minutes; meanwhile the old file shows the next agent that it is still needed.
-    pub async fn watch(mut self, on_change: impl Fn(ChangeAction) + Send, on_outdated: impl Fn(bool) + Send) {
+    pub async fn watch(mut self, on_change: impl Fn(ChangeAction) + Send, on_outdated: impl Fn(Freshness) + Send) {
         let first = self.templates.iter().filter(|template| template.blocks.runs_script_first);
         first.filter_map(|template| template.blocks.script.clone()).for_each(|script| on_change(ChangeAction::Script(script)));
         let mut changes = self.follower.data().changes();
-        let mut was_outdated = false;
+        let mut reported = Freshness::Current;
+        let mut addresses = None;
+        let mut variables = None;
         loop {
             changes.mark_unchanged();
             // A task whose templates cannot be rendered would not start again, so it does not restart.
-            let Rendered { actions, mut is_outdated, splay, next } = self.render_again().unwrap_or_default();
-            let becomes_outdated = is_outdated && !was_outdated;
+            let rendered = self.render_again();
+            let is_current = rendered.as_ref().is_some_and(|rendered| !rendered.is_outdated && rendered.next.is_none());
+            if is_current {
+                variables = Some(self.variable_indexes());
+            }
+            if is_current || (addresses.is_none() && rendered.is_some()) {
+                addresses = Some(self.service_addresses());
+            }
+            let Rendered { actions, mut is_outdated, splay, next } = rendered.unwrap_or_default();
+            let becomes_outdated = is_outdated && reported == Freshness::Current;
             if becomes_outdated || !actions.is_empty() {
                 tokio::time::sleep(splay.mul_f64((random_u128() % 1024) as f64 / 1024.0)).await;
             }
@@ -66,8 +89,17 @@ impl TaskTemplates {
             if becomes_outdated && changes.has_changed().unwrap_or(false) && self.are_files_current() {
                 is_outdated = false;
             }
-            if std::mem::replace(&mut was_outdated, is_outdated) != is_outdated {
-                on_outdated(is_outdated);
+            let freshness = if !is_outdated {
+                Freshness::Current
+            } else if variables == Some(self.variable_indexes())
+                || addresses.as_ref().is_some_and(|earlier| self.names_lost_address(earlier))
+            {
+                Freshness::Expired
+            } else {
+                Freshness::Outdated
+            };
+            if std::mem::replace(&mut reported, freshness) != freshness {
+                on_outdated(freshness);
             }
             if becomes_outdated && !actions.is_empty() {
                 tokio::time::sleep(RESTART_WINDOW).await;
@@ -79,6 +111,37 @@ impl TaskTemplates {
             }
             tokio::time::sleep(BATCH_WINDOW).await;
         }
+    }
+
+    /// The modify indexes of the variables that the templates read.
+    fn variable_indexes(&self) -> Vec<u64> {
+        let mut indexes = Vec::new();
+        for data in self.follower.all() {
+            if let Data::Variables(variables) = &*data {
+                indexes.extend(variables.iter().map(|variable| variable.modify_index));
+            }
+        }
+        indexes
+    }
+
+    /// Whether a file that needs a restart has one of the `earlier` addresses, which another one has replaced. An instance that only
+    /// restarts returns under the same address.
+    fn names_lost_address(&self, earlier: &BTreeSet<(Text, u16)>) -> bool {
+        let present = self.service_addresses();
+        let restarting = self.templates.iter().filter(|template| template.blocks.action(&template.spec) == Some(ChangeAction::Restart));
+        let mut texts = restarting.filter_map(|template| template.written.as_deref()).map(String::from_utf8_lossy);
+        !present.is_subset(earlier) && texts.any(|text| earlier.difference(&present).any(|(address, _)| text.contains(&**address)))
+    }
+
+    /// The instances of the services that the templates read.
+    fn service_addresses(&self) -> BTreeSet<(Text, u16)> {
+        let mut addresses = BTreeSet::new();
+        for data in self.follower.all() {
+            if let Data::Instances(instances) = &*data {
+                addresses.extend(instances.iter().map(|instance| (instance.address.clone(), instance.port)));
+            }
+        }
+        addresses
     }
 
     /// Whether the files whose change restarts the task have the texts of the current data.

@@ -42,7 +42,7 @@ use pannier_model::allocation::DeploymentHealth;
 use pannier_model::policy::{Reconcile, ReschedulePolicy};
 use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, Eligibility,
-    EvalId, JobType, NodeId, NodeStatus,
+    EvalId, JobType, NodeId, NodeStatus, TaskRunState,
 };
 
 const OLD: DeploymentId = DeploymentId(71);
@@ -197,7 +197,9 @@ fn row(token: &str, position: usize, older: &Job, newest: &Job) -> Allocation {
     row.desired_transition.migrate = has('m');
     row.desired_transition.force_reschedule = has('R');
     let started_at = (!has('v')).then_some(Timestamp(if has('y') { 900 } else { 100 }));
-    row.task_states = [("main".into(), pannier_model::TaskState { started_at, ..Default::default() })].into_iter().collect();
+    let run_state = if row.client_status == AllocClientStatus::Running { TaskRunState::Running } else { TaskRunState::Pending };
+    row.task_states =
+        [("main".into(), pannier_model::TaskState { state: run_state, started_at, ..Default::default() })].into_iter().collect();
     if flags.contains(['w', 'h', 'u']) {
         row.create_index = row.create_index.max(if is_new { NEW.0 as u64 } else { 0 });
         row.deployment = Some(if is_new { NEW } else { OLD });

@@ -226,7 +226,7 @@ fn stages_follow_each_other_with_observation_approval_and_local_windows() {
 fn absent_and_held_nodes_neither_block_nor_prove_a_stage_and_catch_up() {
     for job_type in [JobType::System, JobType::Service] {
         let mut fleet = Fleet::new(job_type, 5, 1, vec![stage("pilot", &["shop0", "shop1"])], &[]);
-        let hold = Some(Box::new(Hold { reason: "sale".into(), until: fleet.now + HOUR }));
+        let hold = Some(Box::new(Hold::new("sale".into(), fleet.now + HOUR)));
         fleet.apply(Command::SetNodeHold { node: NodeId(1), hold, evaluations: Vec::new() });
         [0, 2, 3].into_iter().for_each(|id| fleet.disconnect(id));
         fleet.release("new");

@@ -189,8 +189,10 @@ impl AllocRunner {
                 TaskInput::LaunchCancelled
             }
             TaskReport::Described(facts) => return self.take_facts(name, *facts),
-            TaskReport::Outdated(is_outdated) => {
-                slot.is_outdated = is_outdated && slot.machine.is_running();
+            TaskReport::Outdated(freshness) => {
+                if slot.machine.is_running() {
+                    slot.freshness = freshness;
+                }
                 return;
             }
             TaskReport::TemplateChanged(_) if !slot.machine.is_running() => return,

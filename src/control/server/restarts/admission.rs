@@ -1,0 +1,166 @@
+//! Decides which of the instances that wait for a restart may stop now. It is a pure function of the state and the time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::schedule::Schedule;
+use crate::View;
+use crate::gate::{group_of, members_of};
+use pannier_model::event_cause::EventCause;
+use pannier_model::restart::{Restart, Slot, Wait};
+use pannier_model::verdict::{Health, Standing};
+use pannier_model::{AllocId, Allocation, Job, Node, TaskGroup, Text};
+use pannier_scheduler::budget::{Act, Judge, Obstacle, Permits, Role, StopBudget};
+use pannier_state::State;
+use pannier_util::clock::Timestamp;
+
+/// What every decision on the restarts of one job looks at.
+#[derive(Clone, Copy)]
+pub struct Situation<'a> {
+    pub state: &'a State,
+    pub job: &'a Job,
+    pub permits: &'a Permits,
+    pub now: Timestamp,
+}
+
+pub struct Queue {
+    pub waiting: BTreeSet<AllocId>,
+    /// The waiting instances that only need new addresses of services. No hold, stage or window delays them.
+    pub urgent: BTreeSet<AllocId>,
+    /// When the first instance began to wait.
+    pub since: Timestamp,
+    /// Further instances may still ask for this restart.
+    pub may_grow: bool,
+    /// A user's limit for the whole job. It also raises that of each group.
+    pub batch_size: Option<usize>,
+}
+
+/// A current instance of a group that the restart covers.
+pub struct Member<'a> {
+    pub allocation: &'a Arc<Allocation>,
+    pub node: &'a Node,
+    pub health: Health,
+    pub is_waiting: bool,
+    pub is_restarting: bool,
+    pub is_tolerated: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Admission {
+    pub granted: Vec<AllocId>,
+    pub wait: Option<Wait>,
+    /// The position of the last stage that has started.
+    pub open_stage: u32,
+    /// When an instance becomes healthy without a change of the state.
+    pub next: Option<Timestamp>,
+}
+
+pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admission {
+    let members = members(situation, restart, queue);
+    let mut schedule = Schedule::of(situation, restart, queue, &members);
+    let exempt = members.iter().filter(|member| is_exempt(queue, &schedule, member));
+    let exempt: BTreeSet<AllocId> = exempt.map(|member| member.allocation.id).collect();
+    let mut budgets: BTreeMap<&Text, Option<StopBudget>> = BTreeMap::new();
+    let mut admission = Admission { open_stage: schedule.open_stage(), ..Admission::default() };
+    let mut waits = Vec::new();
+    for member in members.iter().filter(|member| member.is_waiting) {
+        if queue.batch_size.is_some_and(|size| admission.granted.len() >= size) {
+            break;
+        }
+        let allocation = member.allocation;
+        if member.node.is_unreachable() && !allocation.is_terminal() {
+            waits.push(Some(Wait::Node { node: member.node.name.clone() }));
+            continue;
+        }
+        let follows_schedule = member.health.standing != Standing::Down && !queue.urgent.contains(&allocation.id);
+        if follows_schedule && let Err(delay) = schedule.allows(member) {
+            waits.extend(delay.into_wait().map(Some));
+            continue;
+        }
+        let group = group_of(situation.state, situation.job, allocation);
+        let budget =
+            group.and_then(|group| budgets.entry(&group.name).or_insert_with(|| budget(situation, group, queue, &exempt)).as_mut());
+        if let Some(budget) = budget
+            && !budget.take(allocation.id)
+        {
+            waits.push(wait_for(budget.obstacle(), &allocation.group));
+            continue;
+        }
+        schedule.note_restart(member);
+        admission.granted.push(allocation.id);
+    }
+    if admission.granted.is_empty() {
+        admission.wait = waits.into_iter().min_by_key(|wait| precedence(wait.as_ref())).flatten();
+    }
+    admission.next = members.iter().filter_map(|member| member.health.changes_at).min();
+    admission
+}
+
+/// The instances in the order in which they restart.
+fn members<'a>(Situation { state, job, permits, now }: Situation<'a>, restart: &Restart, queue: &Queue) -> Vec<Member<'a>> {
+    let groups = &restart.options.groups;
+    let mut members = Vec::new();
+    for allocation in state.allocations_of_job(&job.key) {
+        let is_waiting = queue.waiting.contains(&allocation.id);
+        let is_covered = job.group(&allocation.group).is_some() && (groups.is_empty() || groups.contains(&allocation.group));
+        if (is_waiting || (is_covered && allocation.is_current()))
+            && let Some(node) = state.node(allocation.node_id)
+        {
+            members.push(Member {
+                allocation,
+                node,
+                health: state.health_of(allocation, now),
+                is_waiting,
+                is_restarting: permits.contains(&allocation.id),
+                is_tolerated: restart.tolerated.contains(&Slot::of(job, allocation)),
+            });
+        }
+    }
+    members.sort_by_key(|member| (member.health.standing, member.allocation.group.clone(), member.allocation.index));
+    members
+}
+
+/// Whether the restart goes on although this instance is not healthy.
+fn is_exempt(queue: &Queue, schedule: &Schedule<'_>, member: &Member<'_>) -> bool {
+    let mut events = member.allocation.task_states.values().flat_map(|task| &task.events);
+    let has_had_turn = member.is_restarting || events.any(|event| EventCause::of(event) == Some(EventCause::TemplateChanged));
+    // A failure with another cause must not keep new addresses from all other instances.
+    let is_unrelated = !has_had_turn && member.allocation.create_time < queue.since;
+    let is_excused = schedule.excuses(member) || (is_unrelated && queue.urgent.len() == queue.waiting.len());
+    (member.is_tolerated && !member.health.is_healthy()) || (member.health.verdict.failure().is_some() && is_excused)
+}
+
+/// `None` if the group's instances may all stop at once.
+fn budget(situation: Situation<'_>, group: &TaskGroup, queue: &Queue, exempt: &BTreeSet<AllocId>) -> Option<StopBudget> {
+    let Situation { state, job, permits, now } = situation;
+    let batch_size = queue.batch_size.map_or(0, |size| u32::try_from(size).unwrap_or(u32::MAX));
+    let limit = group.update.as_ref().map_or(0, |update| update.max_parallel).max(batch_size);
+    if limit == 0 || job.runs_to_end(group) {
+        return None;
+    }
+    let role_of = |allocation: &Allocation, _: &Health| match allocation.id {
+        id if exempt.contains(&id) => Role::Exempt,
+        id if queue.waiting.contains(&id) => Role::Unchanged,
+        _ => Role::Changed,
+    };
+    let allocations = members_of(state, job, group);
+    Some(Judge::new(&View(state), job, now).budget(Act::Restart(limit), group, allocations, permits, role_of))
+}
+
+fn wait_for(obstacle: Obstacle, group: &Text) -> Option<Wait> {
+    match obstacle {
+        Obstacle::Failed { alloc, failure } => Some(Wait::Failure { alloc, failure }),
+        Obstacle::Vacancy => Some(Wait::Vacancy { group: group.clone() }),
+        Obstacle::Busy => None,
+    }
+}
+
+/// Users learn of a failure first, and of a wait for single nodes only when nothing else is left.
+fn precedence(wait: Option<&Wait>) -> u8 {
+    match wait {
+        Some(Wait::Failure { .. }) => 0,
+        None => 1,
+        Some(Wait::Hold { .. } | Wait::Node { .. }) => 3,
+        Some(_) => 2,
+    }
+}

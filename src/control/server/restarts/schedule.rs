@@ -1,0 +1,168 @@
+//! What holds, stages and windows mean for a restart. It brings new settings or a newer image, so it is treated like a release.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::admission::{Member, Queue, Situation};
+use pannier_model::NodeId;
+use pannier_model::fleet::{Stage, Staging};
+use pannier_model::restart::{Restart, Wait};
+use pannier_model::verdict::Verdict;
+use pannier_model::window::next_opening;
+use pannier_scheduler::StageMap;
+use pannier_util::clock::Timestamp;
+
+/// Why it is not an instance's turn.
+#[derive(Clone)]
+pub enum Delay {
+    /// Other instances go first.
+    Order,
+    Wait(Wait),
+}
+
+impl Delay {
+    pub fn into_wait(self) -> Option<Wait> {
+        match self {
+            Self::Order => None,
+            Self::Wait(wait) => Some(wait),
+        }
+    }
+}
+
+pub struct Schedule<'a> {
+    staging: Option<&'a Staging>,
+    restart: &'a Restart,
+    now: Timestamp,
+    stages: Vec<Stage>,
+    map: StageMap,
+    /// The position of the last stage that has started.
+    open: usize,
+    /// What the stage after it waits for.
+    delay: Delay,
+    /// The nodes with a failed instance, by stage.
+    failed: BTreeMap<usize, BTreeSet<NodeId>>,
+    /// For each site, the node whose instances restart or have failed. The site's other nodes wait for it.
+    busy_sites: BTreeMap<String, (NodeId, Delay)>,
+}
+
+impl<'a> Schedule<'a> {
+    pub fn of(situation: Situation<'a>, restart: &'a Restart, queue: &Queue, members: &[Member<'_>]) -> Self {
+        let staging = situation.job.staging.as_deref();
+        let stages = staging.map_or_else(|| Staging::default().all_stages(), Staging::all_stages);
+        let mut schedule = Self {
+            staging,
+            restart,
+            now: situation.now,
+            map: StageMap::new(&stages, members.iter().map(|member| member.node)),
+            stages,
+            open: restart.approved_stage as usize,
+            delay: Delay::Order,
+            failed: BTreeMap::new(),
+            busy_sites: BTreeMap::new(),
+        };
+        for member in members.iter().filter(|member| !member.is_waiting) {
+            schedule.note_result(member);
+        }
+        while schedule.open + 1 < schedule.stages.len() && !queue.may_grow {
+            if let Err(delay) = schedule.judge_open_stage(members) {
+                schedule.delay = delay;
+                break;
+            }
+            schedule.open += 1;
+        }
+        schedule
+    }
+
+    pub fn open_stage(&self) -> u32 {
+        u32::try_from(self.open).unwrap_or(u32::MAX)
+    }
+
+    /// Offline and held nodes neither block a stage nor prove it.
+    fn takes_part(&self, member: &Member<'_>) -> bool {
+        !member.node.is_unreachable() && member.node.hold_at(self.now).is_none() && !member.is_tolerated
+    }
+
+    fn note_result(&mut self, member: &Member<'_>) {
+        if !self.takes_part(member) {
+            return;
+        }
+        if let Some(failure) = failure_of(member) {
+            self.failed.entry(self.map.stage_of(member.node)).or_default().insert(member.node.id);
+            self.busy_sites.insert(member.node.site_or_name().to_owned(), (member.node.id, Delay::Wait(failure)));
+        } else if is_starting(member) {
+            self.note_restart(member);
+        }
+    }
+
+    pub fn note_restart(&mut self, member: &Member<'_>) {
+        self.busy_sites.entry(member.node.site_or_name().to_owned()).or_insert((member.node.id, Delay::Order));
+    }
+
+    fn has_excess_failures(&self, stage: usize) -> bool {
+        self.failed.get(&stage).map_or(0, BTreeSet::len) > self.stages[stage].max_failures as usize
+    }
+
+    /// Succeeds if the next stage may start.
+    fn judge_open_stage(&self, members: &[Member<'_>]) -> Result<(), Delay> {
+        let stage = &self.stages[self.open];
+        let position = self.open_stage() + 1;
+        let all: Vec<_> = members.iter().filter(|member| self.map.stage_of(member.node) == self.open).collect();
+        let present = || all.iter().filter(|member| self.takes_part(member));
+        if self.has_excess_failures(self.open)
+            && let Some(failure) = present().find_map(|member| failure_of(member))
+        {
+            return Err(Delay::Wait(failure));
+        }
+        if present().any(|member| member.is_waiting || is_starting(member)) {
+            return Err(Delay::Order);
+        }
+        // A crash starts the observation again.
+        match present().filter(|member| member.health.is_healthy()).map(|member| member.allocation.last_start()).max() {
+            None if all.is_empty() => {}
+            None => return Err(Delay::Wait(Wait::Pilot { position, stage: stage.name.clone() })),
+            Some(last_start) => {
+                let end = last_start.max(self.restart.started_at) + stage.observe;
+                if end > self.now {
+                    let until = Timestamp(end.seconds().saturating_mul(1_000_000_000));
+                    return Err(Delay::Wait(Wait::Observation { position, stage: stage.name.clone(), until }));
+                }
+            }
+        }
+        let next = &self.stages[self.open + 1];
+        if next.approval { Err(Delay::Wait(Wait::Approval { position, stage: next.name.clone() })) } else { Ok(()) }
+    }
+
+    /// Whether the failure of this instance is one that its stage allows, or is on a node that the restart has not reached.
+    pub fn excuses(&self, member: &Member<'_>) -> bool {
+        let stage = self.map.stage_of(member.node);
+        let is_allowed = self.stages[stage].max_failures > 0 && !self.has_excess_failures(stage);
+        is_allowed || stage > self.open || (member.is_waiting && member.node.hold_at(self.now).is_some())
+    }
+
+    pub fn allows(&self, member: &Member<'_>) -> Result<(), Delay> {
+        let node = member.node;
+        if let Some(hold) = node.hold_at(self.now) {
+            return Err(Delay::Wait(Wait::Hold { node: node.name.clone(), until: hold.until }));
+        }
+        let Some(staging) = self.staging else { return Ok(()) };
+        let stage = self.map.stage_of(node);
+        if stage > self.open {
+            return Err(self.delay.clone());
+        }
+        let opens_at = next_opening(staging.windows_of(&self.stages[stage]), node, self.now).ok();
+        if !self.restart.skips_windows && opens_at.is_none_or(|at| at > self.now) {
+            return Err(Delay::Wait(Wait::Window { node: node.name.clone(), opens_at }));
+        }
+        match self.busy_sites.get(node.site_or_name()) {
+            Some((busy, delay)) if *busy != node.id => Err(delay.clone()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn failure_of(member: &Member<'_>) -> Option<Wait> {
+    Some(Wait::Failure { alloc: member.allocation.id, failure: member.health.verdict.failure()?.clone() })
+}
+
+fn is_starting(member: &Member<'_>) -> bool {
+    member.health.verdict == Verdict::Starting || (member.is_restarting && member.health.is_healthy())
+}

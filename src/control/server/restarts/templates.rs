@@ -1,0 +1,55 @@
+//! The steps of a restart for changed templates. They are pure functions of the state, the nodes' requests and the time.
+
+use std::time::Duration;
+
+use super::admission::{Queue, Situation, admit};
+use super::settings;
+use super::turns::WaitingInstance;
+use pannier_model::restart::{Cause, Restart, RestartStatus};
+use pannier_model::{AllocId, TaskRunState};
+use pannier_util::clock::Timestamp;
+
+/// The time in which a change reaches all nodes that are online.
+const DELIVERY: Duration = Duration::from_secs(3);
+
+pub struct Step {
+    /// `None` if it need not be stored.
+    pub restart: Option<Restart>,
+    pub granted: Vec<AllocId>,
+    pub next: Option<Timestamp>,
+}
+
+pub fn step(situation: Situation<'_>, waiting: &[WaitingInstance]) -> Step {
+    let Situation { state, job, now, .. } = situation;
+    let changed_at = settings::changed_at(state, job);
+    let started_at = changed_at.unwrap_or(job.submit_time);
+    let stored = state.object::<Restart>(&(job.key.clone(), Cause::Template));
+    // An approval applies to one change of the settings. It still holds for a node that returns later.
+    let mut restart = match stored {
+        Some(stored) if stored.started_at == started_at => Restart::clone(stored),
+        _ => Restart::new(job.key.clone(), Cause::Template, started_at),
+    };
+    let is_urgent = |instance: &&WaitingInstance| instance.has_expired || !has_older_settings(situation, instance.allocation, changed_at);
+    let since = waiting.iter().map(|instance| instance.since).min().unwrap_or(now);
+    let splay = settings::templates(job).map(|template| template.splay).max().unwrap_or_default();
+    let queue = Queue {
+        waiting: waiting.iter().map(|instance| instance.allocation).collect(),
+        urgent: waiting.iter().filter(is_urgent).map(|instance| instance.allocation).collect(),
+        since,
+        may_grow: now.waited_since(since.max(started_at)) < splay + DELIVERY,
+        batch_size: None,
+    };
+    let admission = admit(situation, &restart, &queue);
+    restart.status = if waiting.is_empty() { RestartStatus::Complete } else { RestartStatus::Running };
+    restart.approved_stage = admission.open_stage;
+    restart.wait = admission.wait;
+    let is_needed = restart.wait.is_some() || stored.is_some_and(|stored| stored.is_running());
+    Step { restart: is_needed.then_some(restart), granted: admission.granted, next: admission.next }
+}
+
+/// Whether a task of the instance has started before the settings changed.
+fn has_older_settings(situation: Situation<'_>, id: AllocId, changed_at: Option<Timestamp>) -> bool {
+    let Some((allocation, changed_at)) = situation.state.allocation(id).zip(changed_at) else { return false };
+    let running = allocation.task_states.values().filter(|task| task.state == TaskRunState::Running);
+    running.filter_map(|task| task.started_at).any(|start| start < changed_at + DELIVERY)
+}

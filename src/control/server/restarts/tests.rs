@@ -1,0 +1,167 @@
+//! The steps of restarts, for a service with one instance on each of three nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::admission::Situation;
+use super::turns::WaitingInstance;
+use super::*;
+use pannier_model::fleet::{Hold, Stage, Staging};
+use pannier_model::policy::UpdateStrategy;
+use pannier_model::verdict::Failure;
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, Plan, TaskRunState, TaskState, fixtures};
+use pannier_scheduler::budget::Permits;
+use pannier_state::Command;
+
+const fn at(seconds: i64) -> Timestamp {
+    Timestamp(seconds * 1_000_000_000)
+}
+
+struct Service {
+    state: State,
+    job: Arc<Job>,
+    instances: Vec<AllocId>,
+    permits: Permits,
+}
+
+impl Service {
+    fn new(max_parallel: u32, staging: Option<Staging>) -> Self {
+        let mut state = State::default();
+        let mut job = Job { staging: staging.map(Into::into), ..fixtures::job("web", JobType::Service, 3) };
+        job.groups[0].update = Some(UpdateStrategy { max_parallel, ..UpdateStrategy::default() });
+        let job = state.register(job, at(1));
+        let mut service = Self { state, job, instances: Vec::new(), permits: Permits::new() };
+        for index in 0..3_u32 {
+            let node = u128::from(index) + 1;
+            service.state.add_node(node, at(1));
+            service.state.execute(Plan { created_at: at(1), ..fixtures::placing(&service.job, NodeId(node), index, 1, node) });
+            service.instances.extend(service.state.allocations_on_node(NodeId(node)).map(|allocation| allocation.id));
+            service.report(index as usize, AllocClientStatus::Running, 2);
+        }
+        service
+    }
+
+    /// The instance's task has started at this second.
+    fn report(&mut self, instance: usize, client_status: AllocClientStatus, second: i64) {
+        let task = TaskState { state: TaskRunState::Running, started_at: Some(at(second)), ..TaskState::default() };
+        let update = AllocationUpdate {
+            id: self.instances[instance],
+            client_status,
+            client_description: "".into(),
+            task_states: [("main".into(), task)].into_iter().collect(),
+            health: None,
+            at: at(second),
+            endpoints: Default::default(),
+            outputs: Default::default(),
+        };
+        self.state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: at(second) });
+    }
+
+    fn hold(&mut self, node: u128) {
+        let hold = Some(Box::new(Hold::new("sale".into(), at(9_000))));
+        self.state.must(Command::SetNodeHold { node: NodeId(node), hold, evaluations: Vec::new() });
+    }
+
+    fn ask(&mut self, action: &RestartAction) {
+        let restart = decide(&self.state, &self.job, action, at(100)).unwrap();
+        self.state.must(Write::put(restart).into());
+    }
+
+    fn restart(&self) -> Restart {
+        stored(&self.state, &self.job).next().unwrap().clone()
+    }
+
+    fn situation(&self, second: i64) -> Situation<'_> {
+        Situation { state: &self.state, job: &self.job, permits: &self.permits, now: at(second) }
+    }
+
+    fn numbers(&self, allocations: &[AllocId]) -> Vec<usize> {
+        (0..3).filter(|instance| allocations.contains(&self.instances[*instance])).collect()
+    }
+
+    /// Returns the instances that get an order. One step ends a batch, and another one starts the next.
+    fn orders(&mut self, second: i64) -> Vec<usize> {
+        let first = requested::step(self.situation(second), &self.restart());
+        let step = requested::step(self.situation(second), &first.restart);
+        self.state.must(Write::put(step.restart).into());
+        self.numbers(&step.orders)
+    }
+
+    fn turns(&self, waiting: &[usize]) -> Vec<usize> {
+        let request = |instance: &usize| WaitingInstance { allocation: self.instances[*instance], since: at(100), has_expired: true };
+        self.numbers(&templates::step(self.situation(200), &waiting.iter().map(request).collect::<Vec<_>>()).granted)
+    }
+}
+
+const NONE: [usize; 0] = [];
+
+#[test]
+fn a_restart_observes_each_instance_and_halts_at_a_failure_until_a_user_accepts_it() {
+    let mut service = Service::new(1, None);
+    service.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(service.orders(100), [0]);
+    service.report(0, AllocClientStatus::Running, 101);
+    assert_eq!(service.orders(110), NONE);
+    assert_eq!(service.orders(111), [1]);
+    service.report(1, AllocClientStatus::Failed, 112);
+    assert_eq!(service.orders(5_000), NONE);
+    assert_eq!(service.restart().wait, Some(Wait::Failure { alloc: service.instances[1], failure: Failure::Ended }));
+    service.ask(&RestartAction::Continue);
+    assert_eq!(service.orders(5_001), [2]);
+}
+
+#[test]
+fn a_second_restart_tries_the_failed_instance_first() {
+    let mut service = Service::new(1, None);
+    service.report(2, AllocClientStatus::Failed, 50);
+    service.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(service.orders(100), [2]);
+}
+
+#[test]
+fn only_a_forced_restart_passes_holds() {
+    let mut service = Service::new(1, None);
+    for node in 1..=3 {
+        service.hold(node);
+    }
+    service.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(service.orders(100), NONE);
+    assert!(matches!(service.restart().wait, Some(Wait::Hold { .. })));
+    service.ask(&RestartAction::Start(RestartOptions { is_forced: true, ..RestartOptions::default() }));
+    assert_eq!(service.orders(100), [0, 1, 2]);
+}
+
+#[test]
+fn a_later_stage_waits_for_the_observation_of_the_pilot_and_for_its_approval() {
+    let pilot = Stage { sites: vec![fixtures::node(3).name], observe: Duration::from_secs(600), ..Stage::named("pilot".into()) };
+    let others = Stage { approval: true, ..Stage::named("others".into()) };
+    let mut service = Service::new(20, Some(Staging { stages: vec![pilot, others], windows: Vec::new() }));
+    service.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(service.orders(100), [2]);
+    service.report(2, AllocClientStatus::Running, 101);
+    assert_eq!(service.orders(700), NONE);
+    assert_eq!(service.restart().wait, Some(Wait::Observation { position: 1, stage: "pilot".into(), until: at(701) }));
+    assert_eq!(service.orders(701), NONE);
+    assert_eq!(service.restart().wait, Some(Wait::Approval { position: 1, stage: "others".into() }));
+    service.ask(&RestartAction::Continue);
+    assert_eq!(service.orders(702), [0]);
+}
+
+#[test]
+fn turns_share_the_budget_with_other_acts_and_end_at_the_first_failure() {
+    let mut service = Service::new(2, None);
+    assert_eq!(service.turns(&[1, 2]), [1, 2]);
+    service.permits.insert(service.instances[0]);
+    assert_eq!(service.turns(&[1, 2]), [1]);
+    service.report(0, AllocClientStatus::Failed, 150);
+    assert_eq!(service.turns(&[1, 2]), NONE);
+    service.permits.clear();
+    assert_eq!(service.turns(&[1, 2]), [1, 2], "a failure without a turn does not delay new addresses");
+}
+
+#[test]
+fn new_addresses_reach_a_held_node() {
+    let mut service = Service::new(1, None);
+    service.hold(1);
+    assert_eq!(service.turns(&[0]), [0]);
+}
