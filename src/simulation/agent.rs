@@ -83,7 +83,8 @@ impl Agent {
         };
         let raft = setup.disk.open().start(config).await.unwrap_or_else(|error| panic!("{here} does not start: {error}"));
         let mut tasks = JoinSet::new();
-        self.server.get_or_init(|| Server::start(raft.clone(), server_config(&name, setup.seal_key), &mut tasks));
+        let server = self.server.get_or_init(|| Server::start(raft.clone(), server_config(&name, setup.seal_key), &mut tasks));
+        server.connect_restarts(Arc::<FakeHost>::downgrade(&self.host));
         tokio::select! {
             () = raft.keep_announced(&name, |_| (), || self.announce()) => {}
             error = raft.fatal() => panic!("the consensus of {here} has stopped: {error}"),

@@ -128,7 +128,9 @@ impl Cluster {
             }
             unwell_at = self.now;
             if self.now > disturbed_until + RECOVERY {
-                problems.into_iter().for_each(|problem| world.report(problem));
+                for problem in problems {
+                    world.report(problem);
+                }
                 return ControlFlow::Break(());
             }
         }

@@ -36,8 +36,12 @@ impl World {
         };
         let apps: Vec<App> = (0..self.apps.len()).filter(is_affected).map(|app| self.app(app).clone()).collect();
         let overlapping: Vec<Act> = self.episodes_within(std::time::Duration::from_secs(10)).map(|other| other.act).collect();
-        apps.iter().for_each(|app| self.coverage.add_app(app, [episode.act]));
-        overlapping.into_iter().for_each(|other| self.coverage.add(Item::Act(other), Item::Act(episode.act)));
+        for app in &apps {
+            self.coverage.add_app(app, [episode.act]);
+        }
+        for other in overlapping {
+            self.coverage.add(Item::Act(other), Item::Act(episode.act));
+        }
     }
 }
 
@@ -50,7 +54,9 @@ impl Coverage {
 
     fn add_app(&mut self, app: &App, acts: impl IntoIterator<Item = Act>) {
         for one in acts.into_iter().map(Item::Act).chain(items(app)) {
-            items(app).for_each(|other| self.add(one, other));
+            for other in items(app) {
+                self.add(one, other);
+            }
         }
     }
 
@@ -77,7 +83,11 @@ impl Coverage {
         for app in (0..SAMPLE).flat_map(|seed| Scenario::of_seed(seed).apps).filter(|app| app.kind != Kind::LowPriority) {
             all.add_app(&app, Act::all().filter(|act| act.fits(&app)));
         }
-        Act::all().for_each(|one| Act::all().for_each(|other| all.add(Item::Act(one), Item::Act(other))));
+        for one in Act::all() {
+            for other in Act::all() {
+                all.add(Item::Act(one), Item::Act(other));
+            }
+        }
         all
     }
 }

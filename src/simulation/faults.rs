@@ -91,7 +91,9 @@ impl Cluster {
         }
         self.context.network.restore_links();
         self.context.network.set_conditions(Conditions::NORMAL);
-        active.iter().for_each(|episode| self.disturb_network(episode));
+        for episode in &active {
+            self.disturb_network(episode);
+        }
     }
 
     fn disturb_network(&self, episode: &Episode) {

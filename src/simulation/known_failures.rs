@@ -11,10 +11,9 @@ use crate::promises::Breach::{self, *};
 use crate::promises::Violation;
 use crate::promises::confirmed::is_automatic;
 use crate::scenario::job_file::release_of;
-use crate::scenario::{App, Behaviour, Fault, Feature, JobAct, Kind};
-use crate::tasks::Role;
-use crate::world::{World, machine_of};
-use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, StopReason};
+use crate::scenario::{Act, App, Behaviour, Fault, Feature, JobAct, Kind};
+use crate::world::{Episode, World, machine_of};
+use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job};
 
 /// A fault counts as a cause for this long after its end.
 const RECENT: Duration = Duration::from_secs(120);
@@ -30,20 +29,14 @@ const fn known(name: &'static str, breaches: &'static [Breach], applies: fn(&Evi
 }
 
 pub const ALL: &[KnownFailure] = &[
-    known("revert-awaits-promotion", &[TooFewInstances, Unsettled], revert_awaits_promotion),
-    known("reboot-skips-prestart", &[StartedUnprepared], reboot_skips_prestart),
-    known("template-restarts-go-on", &[TooManyStopped], template_restarts_go_on),
-    known("rename-stops-all", &[TooManyStopped], rename_stops_all),
-    known("hold-misses-renamed-group", &[HeldNodeChanged], hold_misses_renamed_group),
-    known("hold-misses-placements", &[HeldNodeChanged], hold_misses_placements),
-    known("spread-counts-old-instances", &[NotSpread], spread_counts_old_instances),
     known("system-job-gives-up", &[TooFewInstances], system_job_gives_up),
     known("site-keeps-bad-release", &[TooFewInstances], site_keeps_bad_release),
     known("switch-without-image", &[TooFewInstances], switch_without_image),
     known("drain-discards-standby", &[TooFewInstances], drain_discards_standby),
     known("lease-needs-agent", &[LossWithoutCause], lease_needs_agent),
     known("loss-ends-at-last-contact", &[LossUnderstated], loss_ends_at_last_contact),
-    known("budget-omits-broken-instances", &[TooManyStopped], budget_omits_broken_instances),
+    known("restore-leaves-isolated-writer", &[TwoWriters, OlderData], restore_leaves_isolated_writer),
+    known("reboot-leaves-last-writes", &[LossWithoutCause], reboot_leaves_last_writes),
     known("failed-deployment-stays", &[TooFewInstances, TooManyInstances, MixedReleases], failed_deployment_stays),
 ];
 
@@ -64,10 +57,6 @@ pub fn explain(world: &World, violation: &Violation) -> Option<&'static str> {
 }
 
 impl Evidence<'_> {
-    fn allocation(&self) -> Option<&Arc<Allocation>> {
-        self.world.state.allocation(self.violation.allocation?)
-    }
-
     fn allocations(&self) -> impl Iterator<Item = &Arc<Allocation>> {
         self.world.state.allocations_of_job(&self.job.key)
     }
@@ -100,55 +89,6 @@ impl Evidence<'_> {
     }
 }
 
-/// `auto_revert` starts a canary of the stable version, and waits for a person.
-fn revert_awaits_promotion(found: &Evidence<'_>) -> bool {
-    let deployment = found.world.deployment(found.number).filter(|row| row.status == DeploymentStatus::Running);
-    is_automatic(found.job)
-        && deployment.is_some_and(|row| row.groups.values().any(|group| group.awaits_promotion() && !group.auto_promote))
-}
-
-/// A prestart task that has succeeded does not run again after a reboot.
-fn reboot_skips_prestart(found: &Evidence<'_>) -> bool {
-    found
-        .world
-        .tasks
-        .iter()
-        .any(|task| Some(task.allocation) == found.violation.allocation && task.role == Role::Prepare && task.has_succeeded())
-}
-
-/// The restarts for a changed template neither halt at a failure, nor share the budget of an update or a drain.
-fn template_restarts_go_on(found: &Evidence<'_>) -> bool {
-    let has_changed = found.world.has_ordered(found.number, &[JobAct::MistypeSecret, JobAct::ChangeSecret]);
-    has_changed && found.allocation().is_some_and(|row| !row.is_server_terminal())
-}
-
-/// The instances of a removed group stop together, unless they have a service that the new group can take over beside them.
-fn rename_stops_all(found: &Evidence<'_>) -> bool {
-    let has_overlap = found.app.has(Feature::Check) && !found.app.has(Feature::Volume) && !found.app.has(Feature::SharedVolume);
-    !has_overlap && found.allocation().is_some_and(|row| found.job.group(&row.group).is_none())
-}
-
-/// A held node loses a removed group, and gets a new one.
-fn hold_misses_renamed_group(found: &Evidence<'_>) -> bool {
-    let Some(row) = found.allocation() else { return false };
-    let is_new_group =
-        row.history.previous.is_none() && found.allocations().any(|other| other.node_id == row.node_id && other.group != row.group);
-    found.world.has_ordered(found.number, &[JobAct::Rename]) && (is_new_group || found.job.group(&row.group).is_none())
-}
-
-/// A hold only postpones the update of an instance on its own node. Other placements get the newest version, and promoted canaries
-/// displace the instance.
-fn hold_misses_placements(found: &Evidence<'_>) -> bool {
-    let Some(row) = found.allocation() else { return false };
-    let is_updated = |old: &Arc<Allocation>| old.node_id == row.node_id && StopReason::of(old) == Some(StopReason::Updated);
-    !is_updated(row) && !row.history.previous.and_then(|id| found.world.state.allocation(id)).is_some_and(is_updated)
-}
-
-/// Canaries are spread against the instances that they will replace.
-fn spread_counts_old_instances(found: &Evidence<'_>) -> bool {
-    found.app.has(Feature::BlueGreen) || found.app.has(Feature::Canary)
-}
-
 /// An instance of a system job that has used up its restarts is never tried again.
 fn system_job_gives_up(found: &Evidence<'_>) -> bool {
     found.failed_sites().is_some_and(|sites| sites.iter().any(|row| found.behaviour(row) == Some(Behaviour::Good)))
@@ -170,6 +110,26 @@ fn drain_discards_standby(found: &Evidence<'_>) -> bool {
     found.world.episodes.iter().any(|episode| episode.act.is_drain() && episode.machine != death.machine)
 }
 
+/// A volume is restored on another node, while its instance goes on writing to the old copy on a node that is cut off.
+fn restore_leaves_isolated_writer(found: &Evidence<'_>) -> bool {
+    let writers = found.world.instances(found.number).filter(|task| task.instance == 0);
+    let mut abandoned = writers.filter(|task| Some(task.machine) != found.volume_machine());
+    let was_silent = |machine| {
+        found
+            .world
+            .episodes_within(RECENT)
+            .any(|episode| matches!(episode.act, Act::Fault(Fault::Offline | Fault::LongOffline)) || episode.fault_of(machine).is_some())
+    };
+    abandoned.any(|task| was_silent(task.machine))
+        && !found.app.has(Feature::Standby)
+        && found.world.has_ordered(found.number, &[JobAct::Restore])
+}
+
+/// A clean shutdown sends no last copy while the volume is being moved, and the standby takes over without it.
+fn reboot_leaves_last_writes(found: &Evidence<'_>) -> bool {
+    found.machine_has_had(&[Fault::Reboot]) && found.world.has_ordered(found.number, &[JobAct::MoveVolume])
+}
+
 /// Without its agent, a working machine gets no lease and sends no copies.
 fn lease_needs_agent(found: &Evidence<'_>) -> bool {
     found.machine_has_had(&[Fault::StoppedAgent, Fault::KilledAgent, Fault::Stall])
@@ -177,31 +137,13 @@ fn lease_needs_agent(found: &Evidence<'_>) -> bool {
 
 /// The stated loss ends at the last contact, but the tasks write until their lease ends.
 fn loss_ends_at_last_contact(found: &Evidence<'_>) -> bool {
-    let recent = found.world.episodes_within(RECENT).filter(|episode| episode.act.is_fault());
-    // The contact ends together with the writes if there is only one fault, which cuts the power.
-    let faults: Vec<_> = recent.map(|episode| episode.fault_of(found.violation.machine?)).collect();
-    !matches!(faults[..], [Some(fault)] if fault.cuts_power())
-}
-
-/// An update counts only the unhealthy instances of its own deployment, a drain only its own moves, and a promotion none. An instance that
-/// another version or a template has taken away is not counted.
-fn budget_omits_broken_instances(found: &Evidence<'_>) -> bool {
-    let Some(reason) = found.allocation().and_then(|row| StopReason::of(row)) else { return false };
-    let is_uncounted = |row: &Allocation| match reason {
-        StopReason::Updated => {
-            row.job != found.job.reference()
-                || row.health() == Some(true)
-                || row.history.previous.is_some_and(|id| {
-                    found.world.state.allocation(id).is_some_and(|old| StopReason::of(old) == Some(StopReason::Migrating))
-                })
-        }
-        StopReason::Migrating | StopReason::Duplicate => true,
-        _ => false,
+    // The contact ends together with the writes if the machine loses its power, and the other faults end no contact.
+    let ends_only_contact = |episode: &Episode| match episode.act {
+        Act::Fault(Fault::MissingImage | Fault::MissingDevice | Fault::Crashes | Fault::WrongClock | Fault::Blackout) => false,
+        Act::Fault(fault) => !(fault.cuts_power() && Some(episode.machine) == found.violation.machine),
+        Act::Job(_) | Act::Node(_) => false,
     };
-    let is_broken = |row: &Allocation| found.world.working(found.number).all(|task| task.allocation != row.id);
-    let is_other =
-        |row: &Allocation| row.history.previous != found.violation.allocation && row.client_status != AllocClientStatus::Complete;
-    found.allocations().any(|row| !row.is_server_terminal() && is_other(row) && is_broken(row) && is_uncounted(row))
+    found.world.episodes_within(RECENT).any(ends_only_contact)
 }
 
 /// A deployment of a good release that a passing cause has failed never goes on, and its failed instances are not replaced.
@@ -209,6 +151,6 @@ fn failed_deployment_stays(found: &Evidence<'_>) -> bool {
     let Some(failed) = found.world.deployment(found.number).filter(|row| row.status == DeploymentStatus::Failed) else { return false };
     let mut meanwhile = found.world.episodes_since(failed.create_time.since(START_TIME).saturating_sub(RECENT));
     let had_cause = meanwhile.any(|episode| episode.act.is_fault() || episode.act.is_drain())
-        || found.world.has_ordered(found.number, &[JobAct::MistypeSecret]);
+        || (!is_automatic(found.job) && found.world.has_ordered(found.number, &[JobAct::MistypeSecret]));
     had_cause && found.world.releases[release_of(found.job)].behaviour == Behaviour::Good
 }

@@ -13,8 +13,8 @@ use pannier_util::random::split_mix;
 /// The name of a node's data directory. A full disk affects only the files below it.
 pub const NODE_DIRECTORY: &str = "node-data";
 
-/// The time of the wall clocks at the start: 08:00 UTC.
-pub const START_TIME: Timestamp = Timestamp(1_800_000_000 * 1_000_000_000);
+/// The time of the wall clocks at the start: 08:00 UTC. It lies in the past, so the real times of files are always later.
+pub const START_TIME: Timestamp = Timestamp(1_739_520_000 * 1_000_000_000);
 
 static PANIC: OnceLock<String> = OnceLock::new();
 
@@ -101,7 +101,11 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::time
 
 /// Only simulated nodes call this.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn statvfs(_path: *const c_char, result: *mut libc::statvfs) -> c_int {
+unsafe extern "C" fn statvfs(path: *const c_char, result: *mut libc::statvfs) -> c_int {
+    // SAFETY: the path is that of this call.
+    if unsafe { libc::access(path, libc::F_OK) } != 0 {
+        return -1;
+    }
     // SAFETY: the structure consists of integers.
     let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };
     disk.f_frsize = 1 << 30;

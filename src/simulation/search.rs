@@ -104,7 +104,9 @@ fn one() {
     let wanted = report.violations.iter().find(|violation| violation.known_as == known).cloned();
     let shown: Vec<_> = report.violations.iter().filter_map(|violation| violation.known_as.as_ref()).collect();
     assert!(wanted.is_some() || known.is_none(), "this scenario shows only these known failures: {shown:?}");
-    if let Some(wanted) = wanted.filter(|_| setting("WHOLE").is_none()) {
+    if let Some(wanted) = wanted
+        && setting("WHOLE").is_none()
+    {
         println!("{wanted}\nreducing {} steps", scenario.steps.len());
         let fails_alike = |report: Report| {
             report.violations.iter().any(|found| found.is_like(&wanted)) && (wanted.is_new() || report.new_violation().is_none())

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::io::{self, Seek as _, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -64,24 +65,32 @@ fn store(subvolume: &Path, records: &[u8]) -> io::Result<()> {
     std::os::unix::fs::FileExt::write_all_at(&File::create(subvolume.join(RECORDS))?, records, 0)
 }
 
-/// A stream has a line with the snapshot's name, one with that of its base, and all records.
+/// A stream has a line with the snapshot's name, one with that of its base, one with a hash of the base, and all records.
 pub(super) fn send(snapshot: &Path, base: Option<&Path>) -> io::Result<File> {
     let mut stream = File::from(memfd_create("snapshot", MFdFlags::empty())?);
     for path in [Some(snapshot), base] {
         writeln!(stream, "{}", path.and_then(Path::file_name).unwrap_or_default().display())?;
     }
+    writeln!(stream, "{}", base.map(hash).transpose()?.unwrap_or_default())?;
     stream.write_all(&read(snapshot)?)?;
     stream.rewind()?;
     Ok(stream)
 }
 
+/// Btrfs refuses a stream whose base is missing on either side, or has changed.
+fn hash(snapshot: &Path) -> io::Result<String> {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&read(snapshot)?);
+    Ok(hasher.finish().to_string())
+}
+
 /// Returns the records.
 pub(super) fn receive(stream: &[u8], directory: &Path) -> io::Result<Vec<u8>> {
-    let [name, base, records] = stream.splitn(3, |byte| *byte == b'\n').collect::<Vec<_>>()[..] else {
+    let [name, base, base_hash, records] = stream.splitn(4, |byte| *byte == b'\n').collect::<Vec<_>>()[..] else {
         return Err(io::ErrorKind::InvalidData.into());
     };
     let path_of = |name| directory.join(&*String::from_utf8_lossy(name));
-    if !path_of(base).exists() {
+    if !base.is_empty() && !hash(&path_of(base)).is_ok_and(|own| own.as_bytes() == base_hash) {
         return Err(io::Error::other("cannot find parent subvolume"));
     }
     store(&path_of(name), records)?;

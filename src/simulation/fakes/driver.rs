@@ -61,7 +61,7 @@ impl FakeHost {
 
     fn task(&self, context: &TaskContext) -> std::io::Result<Task> {
         let release = release_of(context);
-        let volume = context.sandbox.writable_volumes.first().filter(|_| !context.sandbox.volumes.is_empty());
+        let volume = if context.sandbox.volumes.is_empty() { None } else { context.sandbox.writable_volumes.first() };
         let records = volume.map(|path| File::options().read(true).append(true).create(true).open(path.join(RECORDS))).transpose()?;
         Ok(Task {
             machine: self.machine,

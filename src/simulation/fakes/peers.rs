@@ -1,4 +1,4 @@
-//! The transfers of volumes between nodes. Real agents relay them through the servers.
+//! The transfers of volumes between nodes, and the orders to restart. Real agents relay them through the servers.
 
 use std::io::{self, Read as _};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, NodeId, VolumeId};
 use pannier_node::{DataStream, NoData, OtherNodes};
 use pannier_rpc::RpcError;
+use pannier_server::restarts::{NodeRestarts, OrderError, RestartOrder};
 
 pub const PATH: &str = "/simulation/peer";
 
@@ -32,6 +33,7 @@ pub enum PeerRequest {
     Offer(VolumeId, SnapshotRequest),
     Snapshot(NodeId, Snapshot),
     Piece,
+    Restart(AllocId),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -56,6 +58,7 @@ pub async fn respond(host: Arc<FakeHost>, request: PeerRequest) -> Result<Vec<u8
         PeerRequest::Offer(set, request) => {
             return serde_json::to_vec(&node.offer_snapshots(set, request).await.map_err(failed)?).map_err(failed);
         }
+        PeerRequest::Restart(allocation) => return node.restart_task(allocation, None, false).await.map(|()| Vec::new()).map_err(failed),
         PeerRequest::Piece => return Ok(Vec::new()),
     };
     let mut bytes = Vec::new();
@@ -86,6 +89,16 @@ impl FakeHost {
         let world = self.context.world();
         let has_it = |app| world.app(app).has(Feature::LargeData) && world.volume(app, 0).is_some_and(|volume| volume.id == id);
         !world.episodes.is_empty() && (0..world.apps.len()).any(has_it)
+    }
+}
+
+impl NodeRestarts for FakeHost {
+    fn restart<'a>(&'a self, order: &'a RestartOrder) -> BoxFuture<'a, Result<(), OrderError>> {
+        Box::pin(async move {
+            let channel = self.context.network.channel(Address::Server(self.machine), Address::Node(machine_of(order.node)));
+            let response = channel.call::<_, Vec<u8>>(PATH, PeerRequest::Restart(order.allocation), TIMEOUT).await;
+            response.map(drop).map_err(|error| OrderError::Refused(error.to_string()))
+        })
     }
 }
 

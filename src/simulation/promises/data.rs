@@ -127,7 +127,8 @@ impl History {
 }
 
 fn check_loss(world: &World, task: &Task, lost: &[Record]) -> Option<Violation> {
-    let (first, last) = (*lost.first()?, *lost.last()?);
+    let first = *lost.first()?;
+    let last = *lost.last()?;
     let machine = world.tasks[writer(last)].machine;
     let violation = |breach, reason: &str| {
         let predicate = format!("lacks the records from {:?} to {:?}, {reason}", time(first), time(last));

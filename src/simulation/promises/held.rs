@@ -1,10 +1,16 @@
 //! "held": a node runs only the version that its hold, stage and window allow.
 
+use std::time::Duration;
+
 use super::{Breach, Violation};
 use crate::scenario::job_file::{OBSERVATION, PILOT, WINDOW_OPENS, release_of};
-use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct};
+use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct, job_key};
 use crate::tasks::Task;
-use crate::world::World;
+use crate::world::{Episode, World, machine_of};
+use pannier_model::Allocation;
+
+/// A restart that has begun before a hold may last for this long.
+const ORDER_TIME: Duration = Duration::from_secs(15);
 
 /// Whether the task's machine has a hold that is older than this release.
 fn is_held_against(world: &World, task: &Task, release: usize) -> bool {
@@ -14,17 +20,34 @@ fn is_held_against(world: &World, task: &Task, release: usize) -> bool {
 }
 
 pub fn check_hold(world: &World, task: &Task) -> Option<Violation> {
-    is_held_against(world, task, task.release)
+    // The release may have migrated the instance's data, which has come to this machine since.
+    let has_volume = world.app(task.app).has(Feature::Volume) || world.app(task.app).has(Feature::SharedVolume);
+    let is_predecessor = |other: &Allocation| {
+        let has_release = world.state.specification(&other.job).is_some_and(|job| release_of(job) == task.release);
+        has_release && other.index == task.instance && other.group.starts_with("main") && machine_of(other.node_id) != task.machine
+    };
+    let key = job_key(task.app);
+    let has_moved = world.state.allocations_of_job(&key).any(|other| is_predecessor(other));
+    let follows_data = has_volume && world.app(task.app).kind == Kind::Service && has_moved;
+    (is_held_against(world, task, task.release) && !follows_data)
         .then(|| Violation::of_task(Breach::HeldNodeChanged, task, "starts during a hold that is older than its release"))
 }
 
 /// For the stop of a working instance that no fault explains.
 pub fn check_stop(world: &World, task: &Task) -> Option<Violation> {
     let is_drained = world.episodes.iter().any(|episode| episode.act.is_drain() && episode.machine == task.machine);
-    let has_other_reason =
-        is_drained || world.has_ordered(task.app, &[JobAct::ChangeSecret, JobAct::MistypeSecret, JobAct::SwitchToStandby, JobAct::Scale]);
-    let is_for_release = !has_other_reason && is_held_against(world, task, release_of(world.job(task.app)?));
-    is_for_release.then(|| Violation::of_task(Breach::HeldNodeChanged, task, "is stopped for a release during a hold"))
+    if is_drained || world.has_ordered(task.app, &[JobAct::SwitchToStandby, JobAct::Scale]) {
+        return None;
+    }
+    let is_hold = |episode: &&Episode| episode.act == Act::Node(NodeAct::Hold) && episode.machine == task.machine;
+    let hold = world.episodes_since(world.now).find(is_hold)?;
+    let is_restart = world.state.allocation(task.allocation).is_some_and(|own| !own.is_server_terminal());
+    let is_forbidden = if is_restart {
+        world.now > hold.from + ORDER_TIME && task.started_at < hold.from - hold.from.min(ORDER_TIME)
+    } else {
+        is_held_against(world, task, release_of(world.job(task.app)?))
+    };
+    is_forbidden.then(|| Violation::of_task(Breach::HeldNodeChanged, task, "is stopped for a release or a restart during a hold"))
 }
 
 pub fn check_turn(world: &World, task: &Task) -> Option<Violation> {

@@ -19,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use crate::known_failures;
 use crate::tasks::{Role, Task};
 use crate::world::World;
-use pannier_model::AllocId;
 
 /// A way to break a promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -62,7 +61,6 @@ pub struct Violation {
     pub app: Option<usize>,
     pub machine: Option<usize>,
     #[serde(skip)]
-    pub allocation: Option<AllocId>,
     pub text: String,
     /// The name of the known failure that explains it.
     pub known_as: Option<String>,
@@ -88,7 +86,7 @@ impl Breach {
 
 impl Violation {
     pub fn new(breach: Breach, text: impl Into<String>) -> Self {
-        Self { breach, app: None, machine: None, allocation: None, text: text.into(), known_as: None }
+        Self { breach, app: None, machine: None, text: text.into(), known_as: None }
     }
 
     pub fn of_app(breach: Breach, app: usize, text: impl fmt::Display) -> Self {
@@ -96,12 +94,7 @@ impl Violation {
     }
 
     pub fn of_task(breach: Breach, task: &Task, predicate: impl fmt::Display) -> Self {
-        Self {
-            app: Some(task.app),
-            machine: Some(task.machine),
-            allocation: Some(task.allocation),
-            ..Self::new(breach, format!("{task} {predicate}"))
-        }
+        Self { app: Some(task.app), machine: Some(task.machine), ..Self::new(breach, format!("{task} {predicate}")) }
     }
 
     pub fn is_new(&self) -> bool {
@@ -126,7 +119,9 @@ impl World {
         if !self.violations.iter().any(|earlier| earlier.is_like(&violation)) {
             self.tell(&violation);
             let status = violation.app.map(|app| told::status(self, app)).unwrap_or_default();
-            status.iter().for_each(|line| self.tell(format_args!("  status: {line}")));
+            for line in &status {
+                self.tell(format_args!("  status: {line}"));
+            }
             self.violations.push(violation);
         }
     }

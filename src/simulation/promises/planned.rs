@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::{Breach, Violation};
-use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct};
+use crate::scenario::job_file::PILOT;
+use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct, job_key};
 use crate::tasks::Task;
-use crate::world::World;
+use crate::world::{World, machine_of};
 
 /// The `max_parallel` of all jobs.
 const BUDGET: usize = 1;
@@ -32,9 +33,18 @@ pub fn check_stop(world: &mut World, task: &Task) {
     }
     let peak = world.apps[app].peak.min(wanted(world, app));
     let left = world.working(app).count() - 1;
-    if left + BUDGET + world.app(app).tolerated_failures() < peak {
+    if left + BUDGET + world.app(app).tolerated_failures() + out_of_reach(world, task) < peak {
         world.report(Violation::of_task(Breach::TooManyStopped, task, format_args!("is stopped, which leaves {left} of {peak} working")));
     }
+}
+
+/// The number of broken instances that an act must leave alone: those on held machines, and those of later stages. It cannot wait for them.
+fn out_of_reach(world: &World, stopped: &Task) -> usize {
+    let is_pilot = world.app(stopped.app).has(Feature::Stages) && stopped.machine == PILOT;
+    let is_protected = |machine: usize| world.machines[machine].is_held || (is_pilot && machine != PILOT);
+    let key = job_key(stopped.app);
+    let protected = world.state.allocations_of_job(&key).filter(|other| other.is_current() && is_protected(machine_of(other.node_id)));
+    protected.filter(|other| world.working(stopped.app).all(|task| task.allocation != other.id)).count()
 }
 
 fn wanted(world: &World, app: usize) -> usize {
@@ -50,8 +60,10 @@ fn is_excused(world: &World, number: usize) -> bool {
     let app = world.app(number);
     let by_episode = world.episodes_within(AFTERMATH).any(|episode| match episode.act {
         Act::Fault(_) | Act::Node(NodeAct::DrainWithDeadline) => true,
+        // The instances of a shared volume can only move together.
+        Act::Node(NodeAct::Maintenance) if app.has(Feature::SharedVolume) => true,
         Act::Node(NodeAct::Drain | NodeAct::Maintenance) => app.kind == Kind::System,
-        Act::Job(JobAct::Stop | JobAct::Restart | JobAct::Scale | JobAct::MoveVolume | JobAct::Restore) => episode.app == number,
+        Act::Job(JobAct::Stop | JobAct::Scale | JobAct::MoveVolume | JobAct::Restore) => episode.app == number,
         _ => false,
     });
     let may_be_moving = app.has(Feature::LargeData) && world.has_ordered(number, &[JobAct::MoveVolume]);

@@ -9,6 +9,7 @@ use crate::scenario::job_file::{PILOT, release_of};
 use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind};
 use crate::tasks::Task;
 use crate::world::{World, machine_of, node_id};
+use pannier_model::restart::Restart;
 use pannier_model::{AllocClientStatus, DeploymentStatus, EvalStatus, Job};
 
 /// The time after which a node that has returned gets work again.
@@ -122,6 +123,12 @@ fn problem_of_service(world: &World, number: usize, job: &Job) -> Option<Violati
     let spared = world.deployment(number).and_then(|row| row.progress).map_or(0, |progress| progress.failures as usize);
     if let Some(task) = working.iter().filter(|task| task.release != release_of(job)).nth(spared.min(app.tolerated_failures())) {
         return Some(Violation::of_task(Breach::MixedReleases, task, format_args!("is not replaced by release {}", release_of(job))));
+    }
+    if let Some(restart) = world.state.objects::<Restart>().find(|restart| restart.job == job.key && restart.is_running()) {
+        return violation(Breach::Unsettled, format!("its restart does not end: {:?}", restart.wait));
+    }
+    if world.death().is_none() && world.state.evaluations_of_job(&job.key).any(|evaluation| evaluation.status == EvalStatus::Blocked) {
+        return violation(Breach::Unsettled, "an evaluation stays blocked, although all instances work".to_owned());
     }
     let outdated = working.iter().find(|task| task.secret != world.apps[number].requests.secret)?;
     Some(Violation::of_task(Breach::OldSecret, outdated, "does not get the new secret"))

@@ -21,7 +21,7 @@ pub enum JobAct {
     Revert,
     Scale,
     Stop,
-    /// Restarts one instance.
+    /// Restarts all instances, in place or by replacing them, or cancels that.
     Restart,
     ChangeSecret,
     /// The owner corrects it at the end of the step.

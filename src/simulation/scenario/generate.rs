@@ -83,7 +83,11 @@ fn slow_steps(rng: &mut Rng, apps: &[App]) -> Vec<Step> {
     let mut acts: Vec<Act> = Act::all().filter(|act| rng.per_mille(chance(*act))).collect();
     acts.push(Act::Job(JobAct::Deploy(Behaviour::Good)));
     let related = apps[0].features.iter().flat_map(|feature| related_acts(*feature));
-    acts.extend(related.filter(|_| rng.per_mille(600)));
+    for act in related {
+        if rng.per_mille(600) {
+            acts.extend([act]);
+        }
+    }
     let mut at = 0;
     let mut steps = Vec::new();
     for _ in 0..rng.of(4..14) {

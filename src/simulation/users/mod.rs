@@ -64,7 +64,10 @@ impl Users {
             return;
         }
         let mut world = self.client.context.world();
-        let Some(app) = (0..world.apps.len()).find(|app| world.open_steps == 0 && needs_correction(&world, *app)) else { return };
+        if world.open_steps > 0 {
+            return;
+        }
+        let Some(app) = (0..world.apps.len()).find(|app| needs_correction(&world, *app)) else { return };
         let act = JobAct::Deploy(Behaviour::Good);
         let episode = Episode { act: Act::Job(act), app, machine: 0, choice: 0, from: world.now, until: world.now };
         world.tell(format_args!("the steps are over, and app-{app} still has a bad release"));

@@ -14,6 +14,7 @@ use crate::tasks::MISTYPED;
 use crate::world::{Episode, Release, World};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::fleet::StageState;
+use pannier_model::restart::RestartOptions;
 use pannier_model::scheduler_config::SchedulerConfig;
 use pannier_model::variable::{Items, VariableKey, VariableRequest};
 use pannier_model::{ConfigValue, DeploymentId, Job};
@@ -22,6 +23,7 @@ use pannier_state::Command;
 use pannier_state::requests::{
     ChangeVariable, DeregisterJob, DispatchInput, DispatchJob, PromoteDeployment, RegisterJob, RevertJob, ScaleJob,
 };
+use pannier_state::restart_requests::{RestartAction, RestartJob};
 
 /// How often an owner looks at a canary.
 const CANARY_INTERVAL: Duration = Duration::from_secs(4);
@@ -79,7 +81,7 @@ impl Owner {
             JobAct::Revert => self.revert().await,
             JobAct::Scale => self.scale(1 + choice as u32 % 5).await,
             JobAct::Stop => self.stop().await,
-            JobAct::Restart => self.restart().await,
+            JobAct::Restart => self.restart(choice).await,
             JobAct::ChangeSecret => self.set_secret("valid").await,
             JobAct::MistypeSecret => self.set_secret(MISTYPED).await,
             JobAct::Dispatch => self.dispatch(1 + choice % 4).await,
@@ -203,10 +205,15 @@ impl Owner {
         self.expect_success(outcome);
     }
 
-    async fn restart(&self) {
-        let Some(task) = self.world().working(self.app).next().cloned() else { return };
-        let Some(node) = self.world().machines[task.machine].node.upgrade() else { return };
-        let _ = tokio::time::timeout(Duration::from_secs(1), node.restart_task(task.allocation, None, false)).await;
+    /// The cluster refuses this if nothing runs, or if there is nothing to cancel.
+    async fn restart(&mut self, choice: usize) {
+        let action = match choice % 6 {
+            5 => RestartAction::Cancel,
+            kind => RestartAction::Start(RestartOptions { reschedules: kind == 4, ..RestartOptions::default() }),
+        };
+        if let Err(Refusal(reason)) = self.send(Handler::write(RestartJob { key: job_key(self.app), action }, drop)).await {
+            self.world().tell(format_args!("  app-{} does not restart: {reason}", self.app));
+        }
     }
 
     async fn set_secret(&mut self, ending: &str) {
