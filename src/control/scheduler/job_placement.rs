@@ -46,7 +46,8 @@ impl Scheduler {
         let mut volumes = JobVolumes::new(view);
         reconciled.iter().filter(|row| !row.group.volumes.is_empty()).for_each(|row| volumes.add_group(row.group, &row.profile));
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
-            let deployment = decision.deployment.filter(|_| members.contains(&group.name) && !changes.holds_deployment);
+            let joins_deployment = members.contains(&group.name) && !changes.holds_deployment;
+            let deployment = if joins_deployment { decision.deployment } else { None };
             let replaces_silent = !changes.silent.is_empty() && job.job_type != JobType::System;
             let GroupChanges {
                 stops,
@@ -67,7 +68,7 @@ impl Scheduler {
             let mut queued = 0;
             admit_in_place(budget, job, group, &mut in_place);
             let mut batches = batches(places);
-            let mut same_node = same_node.as_mut().filter(|_| !group.any_node);
+            let mut same_node = if group.any_node { None } else { same_node.as_mut() };
             if matches!(same_node, Some(SameNode::Open(_))) {
                 split_off_first(&mut batches);
             }
@@ -80,7 +81,7 @@ impl Scheduler {
                 let profile = if own.is_some() { self.profile(view, job, group) } else { Arc::clone(&profile) };
                 let reference = job.reference();
                 let salt = (seed as u64) ^ (eval.0 as u64) ^ position as u64 ^ number << 32;
-                let deployment = deployment.filter(|_| own.is_none());
+                let deployment = if own.is_none() { deployment } else { None };
                 self.load_neighbours(view, &profile);
                 let allowed = held_nodes.map(AllowedNodes::Only).or_else(|| context.versions.nodes_for(job, group));
                 let may_fall_back = allowed.is_some() && !canary && !group.run_once && job.job_type == JobType::Service;

@@ -130,7 +130,7 @@ impl Restarter {
             match (state.job(&restart.job), restart.cause) {
                 (Some(job), Cause::Request) if restart.is_running() => effects.push(self.step_request(server, state, job, restart, now)),
                 (Some(_), Cause::Request) if now.waited_since(restart.updated_at) < RETENTION => {
-                    self.wake_at(Some(restart.updated_at + RETENTION))
+                    self.wake_at(Some(restart.updated_at + RETENTION));
                 }
                 (Some(_), Cause::Template) if restart.is_running() => _ = waiting.entry(&restart.job).or_default(),
                 (Some(_), Cause::Template) => {}

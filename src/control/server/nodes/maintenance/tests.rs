@@ -182,7 +182,8 @@ fn a_missing_instance_blocks_the_move_of_a_replica_but_not_of_a_shared_volume() 
 #[test]
 fn another_ingress_counts_only_if_it_has_the_listener() {
     for (other_listeners, obstacles) in [("internal,public", 0), ("internal", 1)] {
-        let (mut state, at) = (State::default(), Timestamp(1));
+        let mut state = State::default();
+        let at = Timestamp(1);
         for (number, listeners) in [(1, "public"), (2, other_listeners)] {
             let mut node = fixtures::node(number);
             node.attributes.insert(LISTENERS_ATTRIBUTE.into(), listeners.into());

@@ -167,7 +167,9 @@ pub async fn until_healthy(client: &Client, id: &str, min_healthy_time: Duration
             None => {}
             Some(_) => healthy_since = None,
         }
-        if let Some(check) = failing.filter(|_| began.elapsed() > HEALTH_TIMEOUT) {
+        if let Some(check) = failing
+            && began.elapsed() > HEALTH_TIMEOUT
+        {
             bail!("allocation {id:?} runs again, but the check {:?} of its service {:?} does not pass", check.check, check.service);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
