@@ -121,7 +121,12 @@ async fn slow_followers_are_told_and_dropped() {
         world.service(&format!("job-{ordinal}"));
         quick.next().await.unwrap();
     }
-    assert_eq!(slow.next().await.unwrap()["Error"], "subscription closed by server: the client did not keep up");
+    let mut line = slow.next().await.unwrap();
+    // On a slow machine, a heartbeat has become due meanwhile.
+    if line == json!({}) {
+        line = slow.next().await.unwrap();
+    }
+    assert_eq!(line["Error"], "subscription closed by server: the client did not keep up");
     assert_eq!(slow.next().await, None);
 }
 
