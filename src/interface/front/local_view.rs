@@ -78,15 +78,22 @@ impl LocalView {
         if !is_in_view(&Target::of(&request)) {
             return text(StatusCode::SERVICE_UNAVAILABLE, NEEDS_SERVERS);
         }
-        let handle = Arc::new(NodeState { store: Store::new(self.state()), agent: Arc::clone(&self.context.server) });
+        let state = self.state(self.node_status_for(request.uri().path()));
+        let handle = Arc::new(NodeState { store: Store::new(state), agent: Arc::clone(&self.context.server) });
         let api = pannier_api::router(ApiContext { server: Arc::clone(&handle) as _, cluster: handle, ..self.context.clone() });
         audit::note_admission(&Principal::Root);
         request.extensions_mut().insert(Principal::Root);
         api.oneshot(request).await.unwrap_or_else(|never| match never {})
     }
 
-    fn state(&self) -> State {
-        let status = if self.node.is_connected() { NodeStatus::Ready } else { NodeStatus::Disconnected };
+    /// Only a description of the node shows its lost connection. Its instances would otherwise count as unreachable, although the node
+    /// itself reports on them.
+    fn node_status_for(&self, path: &str) -> NodeStatus {
+        let describes_node = path.starts_with("/v1/node") && !path.ends_with("/allocations");
+        if describes_node && !self.node.is_connected() { NodeStatus::Disconnected } else { NodeStatus::Ready }
+    }
+
+    fn state(&self, status: NodeStatus) -> State {
         let node = Node { status, ..Node::clone(&self.node.node()) };
         let allocations = self.node.allocations().into_iter().map(|view| {
             let mut allocation = Allocation::clone(&view.assignment.allocation);
@@ -95,6 +102,9 @@ impl LocalView {
                 allocation.client_description = "".into();
             }
             allocation.task_states = view.task_states.into_iter().collect();
+            // The verdict takes no event to be later than the last report.
+            let events = allocation.task_states.values().flat_map(|task| &task.events);
+            allocation.modify_time = events.map(|event| event.time).fold(allocation.modify_time, Ord::max);
             (allocation, view.assignment.job)
         });
         State::of_node(node, allocations.collect())
