@@ -15,7 +15,10 @@ pub enum RestartAction {
     Start(RestartOptions),
     /// Ends the current wait of a restart: confirms the next batch, approves the next stage, passes over the windows, or accepts a
     /// failure. It applies to the requested restart if one waits, and otherwise to that for a changed template.
-    Continue,
+    Continue {
+        /// Stages and windows need the right to promote a deployment.
+        may_promote: bool,
+    },
     /// No further instance restarts for the user's request.
     Cancel,
 }

@@ -39,6 +39,17 @@ enum Refusal {
     NothingWaits(Text),
     #[error("the restart {0}; `pannier job restart -force` does not wait for that")]
     CannotPass(Wait),
+    #[error("a stage or a window needs the right to promote")]
+    MayNotPromote,
+}
+
+impl From<Refusal> for ServerError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::MayNotPromote => Self::Forbidden(refusal.to_string().into()),
+            _ => Self::Invalid(vec![refusal.to_string()]),
+        }
+    }
 }
 
 impl Server {
@@ -50,8 +61,7 @@ impl Server {
                 let written = stored(&state, &job).find(|restart| restart.modify_index >= index);
                 return written.cloned().ok_or(ServerError::NotFound("the restart has ended, and has been removed since".into()));
             }
-            let restart =
-                decide(&state, &job, &action, Timestamp::now()).map_err(|refusal| ServerError::Invalid(vec![refusal.to_string()]))?;
+            let restart = decide(&state, &job, &action, Timestamp::now())?;
             let known = stored(&state, &job).find(|other| other.cause == restart.cause).map_or(0, |other| other.modify_index);
             match self.propose(Write::put(restart.clone()).if_index(Some(known)).into()).await {
                 Ok(reply) => return Ok(Restart { modify_index: reply.index, ..restart }),
@@ -81,8 +91,11 @@ fn decide(state: &State, job: &Job, action: &RestartAction, now: Timestamp) -> R
                 running.find(|restart| restart.cause == Cause::Request).ok_or_else(|| Refusal::NothingToCancel(job.key.id.clone()))?;
             Restart { status: RestartStatus::Cancelled, wait: None, ..restart.clone() }
         }
-        RestartAction::Continue => {
+        RestartAction::Continue { may_promote } => {
             let restart = running.find(|restart| restart.wait.is_some()).ok_or_else(|| Refusal::NothingWaits(job.key.id.clone()))?;
+            if !may_promote && restart.wait.as_ref().is_some_and(needs_promotion) {
+                return Err(Refusal::MayNotPromote);
+            }
             end_wait(state, job, restart.clone())?
         }
     };
@@ -107,6 +120,11 @@ fn combine(earlier: &Restart, new: Restart) -> Result<Restart, Refusal> {
     }
     joined.instances.extend(new.instances);
     Ok(joined)
+}
+
+/// Whether ending the wait does what a promotion, or skipping the windows, does to a deployment.
+fn needs_promotion(wait: &Wait) -> bool {
+    matches!(wait, Wait::Approval { .. } | Wait::Observation { .. } | Wait::Pilot { .. } | Wait::Window { .. })
 }
 
 fn end_wait(state: &State, job: &Job, mut restart: Restart) -> Result<Restart, Refusal> {

@@ -106,7 +106,7 @@ fn a_restart_observes_each_instance_and_halts_at_a_failure_until_a_user_accepts_
     service.report(1, AllocClientStatus::Failed, 112);
     assert_eq!(service.orders(5_000), NONE);
     assert_eq!(service.restart().wait, Some(Wait::Failure { alloc: service.instances[1], failure: Failure::Ended }));
-    service.ask(&RestartAction::Continue);
+    service.ask(&RestartAction::Continue { may_promote: false });
     assert_eq!(service.orders(5_001), [2]);
 }
 
@@ -143,7 +143,9 @@ fn a_later_stage_waits_for_the_observation_of_the_pilot_and_for_its_approval() {
     assert_eq!(service.restart().wait, Some(Wait::Observation { position: 1, stage: "pilot".into(), until: at(701) }));
     assert_eq!(service.orders(701), NONE);
     assert_eq!(service.restart().wait, Some(Wait::Approval { position: 1, stage: "others".into() }));
-    service.ask(&RestartAction::Continue);
+    let without_right = decide(&service.state, &service.job, &RestartAction::Continue { may_promote: false }, at(701));
+    assert!(matches!(without_right, Err(Refusal::MayNotPromote)));
+    service.ask(&RestartAction::Continue { may_promote: true });
     assert_eq!(service.orders(702), [0]);
 }
 

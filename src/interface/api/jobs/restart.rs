@@ -10,7 +10,7 @@ use crate::call::{Call, HandlerResult};
 use crate::handles::ServerError;
 use pannier_auth::{Capability, Resource};
 use pannier_model::Text;
-use pannier_model::restart::{BatchSize, Cause, Phase, Restart, RestartOptions, SINCE, Wait};
+use pannier_model::restart::{BatchSize, Phase, Restart, RestartOptions, SINCE, Wait};
 use pannier_state::Table;
 use pannier_state::restart_requests::{RestartAction, RestartJob};
 use pannier_util::clock::Timestamp;
@@ -35,23 +35,12 @@ pub async fn start(call: Call) -> HandlerResult {
 
 pub async fn proceed(call: Call) -> HandlerResult {
     let key = call.job_key()?;
-    let state = call.api.server.store().load();
-    let stored = [Cause::Request, Cause::Template].map(|cause| state.object::<Restart>(&(key.clone(), cause)));
-    let wait = stored.into_iter().flatten().filter(|restart| restart.is_running()).find_map(|restart| restart.wait.as_ref());
-    match wait {
-        Some(wait) if needs_promotion(wait) => call.require(Capability::PromoteDeployment, Resource::Job(&key))?,
-        // The request must not end a wait that begins after this check.
-        None if state.job(&key).is_some() && call.require(Capability::PromoteDeployment, Resource::Job(&key)).is_err() => {
-            return Err(ApiError::new(StatusCode::CONFLICT, format!("no restart of job {:?} waits", key.id)));
-        }
-        _ => {}
+    let promotion = call.require(Capability::PromoteDeployment, Resource::Job(&key));
+    match (submit(&call, RestartAction::Continue { may_promote: promotion.is_ok() }).await, promotion) {
+        // The denial names the missing capability.
+        (Err(refusal), Err(denial)) if refusal.status == StatusCode::FORBIDDEN => Err(denial),
+        (result, _) => result,
     }
-    submit(&call, RestartAction::Continue).await
-}
-
-/// Whether ending the wait does what a promotion, or skipping the windows, does to a deployment.
-fn needs_promotion(wait: &Wait) -> bool {
-    matches!(wait, Wait::Approval { .. } | Wait::Observation { .. } | Wait::Pilot { .. } | Wait::Window { .. })
 }
 
 pub async fn cancel(call: Call) -> HandlerResult {
@@ -145,13 +134,6 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-
-    #[test]
-    fn stages_and_windows_need_the_right_to_promote() {
-        assert!(needs_promotion(&Wait::Approval { position: 1, stage: "rest".into() }));
-        assert!(needs_promotion(&Wait::Window { node: "a".into(), opens_at: None }));
-        assert!(!needs_promotion(&Wait::Confirmation));
-    }
 
     #[test]
     fn contradictory_options_are_refused() {
