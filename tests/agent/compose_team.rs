@@ -48,7 +48,10 @@ fn a_changed_variable_replaces_its_users_and_goes_back_if_they_fail() {
     assert!(project.ok(&["env", "set", "KEY=third-key"]).contains("No service was updated") && !project.running().contains_key("web"));
 
     project.write(".env", "KEY=local-key\n");
-    assert_eq!(project.replaced_by_up(), ["web"]);
+    assert!(project.fails(&["up", "-d"]).contains("KEY of `.env` differs"));
+    assert!(!project.running().contains_key("web"));
+    project.ok(&["up", "--wait", "--env-file", &project.path(".env").display().to_string()]);
+    assert_eq!(project.running()["other"], before["other"]);
     assert!(seen().starts_with("local-key"));
     project.ok(&["env", "unset", "KEY"]);
     assert_eq!(project.ok(&["env", "list", "--json"]).trim(), "[]");
@@ -84,7 +87,7 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     assert!(project.ok(&["env", "set", "KEY=second-key"]).contains("updated nightly."));
     run("second-key");
     assert_eq!(project.ok(&["run", "--rm", "-T", "nightly"]), "second-key\n");
-    assert!(project.fails(&["stop", "nightly"]).contains("runs on a schedule"));
+    assert!(project.fails(&["pause", "nightly"]).contains("runs on a schedule"));
 
     let is_stopped = || project.agent.get("/v1/job/shop-run-nightly")["Stop"] == true;
     write(&project, json!({"db": db}));
@@ -108,6 +111,71 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     assert!(down.status.success() && String::from_utf8_lossy(&down.stderr).contains("blog-run-guest is in the network shop_default"));
     project.agent.cli_ok(&["compose", "-p", "blog", "down"]);
     assert_eq!(project.agent.get("/v1/jobs"), json!([]));
+}
+
+#[test]
+fn run_and_scale_release_nothing_from_another_checkout() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let service = |version: &str, dependencies: Value| json!({"command": "sleep 600", "environment": {"VERSION": version}, "depends_on": dependencies});
+    write(&project, json!({"db": service("live", json!([])), "web": service("live", json!(["db"]))}));
+    project.ok(&["up", "--wait"]);
+    let before = project.running();
+    project.ok(&["stop", "db"]);
+
+    let started = json!({"condition": "service_started"});
+    let web = service("branch", json!({"db": started, "cache": started, "migrate": {"condition": "service_completed_successfully"}}));
+    let other = service("branch", json!([]));
+    write(&project, json!({"db": other, "cache": other, "migrate": {"command": "sh -c 'exit 1'"}, "web": web}));
+    assert_eq!(project.ok(&["run", "--rm", "-T", "web", "sh", "-c", "echo $VERSION"]), "branch\n");
+    let mut after = project.running();
+    assert!(after.remove("cache").is_some());
+    assert_eq!(after, before);
+
+    project.ok(&["scale", "web=2"]);
+    assert_eq!(project.ok(&["exec", "-T", "--index", "2", "web", "sh", "-c", "echo $VERSION"]), "live\n");
+    assert_eq!(project.running()["db"], before["db"]);
+}
+
+#[test]
+fn another_volume_under_a_service_needs_a_flag() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let mount = |volume: &str| write(&project, json!({"db": {"command": "sleep 600", "volumes": [format!("{volume}:/data")]}}));
+    let files = || project.ok(&["exec", "-T", "db", "sh", "-c", "echo /data/*"]);
+    mount("data");
+    project.ok(&["up", "-d"]);
+    project.ok(&["exec", "-T", "db", "sh", "-c", "echo >/data/orders"]);
+    mount("renamed");
+    assert!(project.fails(&["up", "-d"]).contains("name: shop_data"));
+    let as_job = project.agent.cli(&["job", "run", &project.path("compose.yaml").display().to_string()]);
+    assert!(String::from_utf8_lossy(&as_job.stderr).contains("--start-empty"), "{as_job:?}");
+    assert_eq!(files(), "/data/orders\n");
+    project.ok(&["up", "-d", "--start-empty"]);
+    assert_eq!(files(), "/data/*\n");
+}
+
+#[test]
+fn a_stopped_project_has_no_runs_until_it_starts_again() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    write(&project, json!({"db": {"command": "sleep 600"}, "tidy": {"command": "sleep 600", "x-pannier": {"schedule": "* * * * * * *"}}}));
+    let has_run = || project.agent.get("/v1/jobs?prefix=shop-run-tidy/").as_array().unwrap().iter().any(|run| run["Status"] != "dead");
+    project.ok(&["up", "-d"]);
+    project.agent.wait("the first run", has_run);
+    for command in [&["start"][..], &["restart"], &["up", "-d"]] {
+        project.ok(&["stop"]);
+        assert!(project.ok(&["up", "-d", "db"]).contains("The schedule of tidy is paused"));
+        assert!(!has_run());
+        project.ok(command);
+        project.agent.wait("the next run", has_run);
+    }
 }
 
 #[test]

@@ -59,8 +59,7 @@ pub fn read(options: &Options, sources: &Sources) -> Option<Document> {
     let stored: Variables = stored.iter().map(|(name, value)| (name.clone(), Text::marked(value, name, true))).collect();
     let Files { name, directory, variables: given, trees } = find(options, &loader, &stored)?;
     for (name, _) in stored.iter().filter(|(name, text)| given.get(*name).is_some_and(|own| own.value != text.value)) {
-        let message = format!("{name} of `.env` or the shell replaces the other value that the cluster keeps");
-        sources.warn(Place::default(), message, "remove it there to use the cluster's");
+        report_override(name, options, sources);
     }
     let mut variables = stored;
     variables.extend(given);
@@ -72,6 +71,24 @@ pub fn read(options: &Options, sources: &Sources) -> Option<Document> {
     let scope = Scope { directory, variables: Rc::new(variables) };
     let root = loader.merged(trees, &scope)?;
     Some(Document { name, scope, root, profiles })
+}
+
+/// Reports a local value that differs from the stored one. A `.env` that nobody has named is often that of a developer's machine, so a
+/// release stops at it.
+fn report_override(name: &str, options: &Options, sources: &Sources) {
+    let has_named_files =
+        !options.env_files.is_empty() || options.environment.get("COMPOSE_ENV_FILES").is_some_and(|list| !list.is_empty());
+    let is_intended = has_named_files || options.environment.contains_key(name);
+    let is_release = !options.skips_binds && !options.keeps_variables && options.one_off.is_none();
+    if is_release && !is_intended {
+        let message = format!("{name} of `.env` differs from the value that the cluster keeps");
+        let help = "remove it from `.env`, or from the cluster with `pannier compose env unset`; \
+            `pannier compose up --env-file .env` deploys the file's value once";
+        sources.error(Place::default(), message, help);
+    } else {
+        let message = format!("{name} of `.env` or the shell replaces the other value that the cluster keeps");
+        sources.warn(Place::default(), message, "remove it there to use the cluster's");
+    }
 }
 
 /// `.env` may refer to the `stored` variables.

@@ -72,6 +72,8 @@ pub struct Options {
     /// The command needs no job, or loads the project again. The jobs are still validated if there are other errors, so that all are
     /// reported together, and if an image would be built for them first.
     pub skips_validation: bool,
+    /// The command deploys no value of a variable, so `.env` may differ from the cluster.
+    pub keeps_variables: bool,
     /// `--scale`: the numbers of containers, by service.
     pub scales: BTreeMap<String, u32>,
     /// A service without `restart` is not restarted after a crash, because the command waits for its end.

@@ -34,7 +34,7 @@ pub struct Target {
     pub variables: ProjectVariables,
 }
 
-/// The variables for interpolation that the cluster keeps for a project. The shell and `.env` win over them.
+/// The variables for interpolation that the cluster keeps for a project. The shell and named env files win over them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ProjectVariables(pub BTreeMap<String, String>);
 

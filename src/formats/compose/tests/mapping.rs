@@ -223,6 +223,10 @@ fn the_variables_of_the_cluster_come_last_and_have_their_own_items() {
     let file = "services:\n  web:\n    image: web\n    environment: {PASSWORD: $A, B: $B, C: $C, URL: $URL}\n";
     let mut directory = Directory::new(file).with(".env", "B=of-file\nURL=at-$A\n").with_variable("C", "of-shell");
     directory.options.target.variables.0.extend(["A", "B", "C"].map(|name| (name.to_owned(), "stored".to_owned())));
+    let errors = directory.errors();
+    assert_eq!(errors.len(), 1, "{errors:?}");
+    assert!(errors[0].contains("B of `.env` differs"), "{errors:?}");
+    directory.options.env_files.push(".env".into());
     let project = directory.project();
     assert_eq!(
         task(&project, "web")["Env"],

@@ -4,7 +4,7 @@ use anyhow::bail;
 
 use super::deployed::DeployedProject;
 use super::variables::StoredVariables;
-use super::{ProjectFlags, flags, target};
+use super::{ProjectFlags, empty_volumes, flags, target};
 use crate::jobs::jobspec_input::{JobspecArgs, JobspecInput};
 use crate::output::note;
 use pannier_client::{Client, ClientError};
@@ -55,6 +55,8 @@ pub async fn register(
     let mut stored = StoredVariables::default();
     let mut result = Ok(());
     if let Some(project) = &input.compose_project {
+        let before = DeployedProject::find(client, &project.name).await?;
+        Box::pin(empty_volumes::refuse(client, project, &before, std::slice::from_ref(&request))).await?;
         result = stored.store(client, &project.variables).await;
         stored.mark(&mut request.job);
     }

@@ -65,7 +65,7 @@ impl BuildArgs {
 pub struct BuildFlags {
     /// Build all images [default: those that the cluster does not have]
     #[arg(long)]
-    build: bool,
+    pub build: bool,
     /// Build no image
     #[arg(long, conflicts_with = "build")]
     no_build: bool,

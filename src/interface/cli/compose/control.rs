@@ -4,11 +4,12 @@ use anyhow::bail;
 use clap::Args;
 use futures_util::future::try_join_all;
 
-use super::deployed::{DeployedProject, container_name, is_running, name_of};
-use super::prepare::{self, Prepared};
-use super::progress::{Goal, Need};
+use super::deployed::{DeployedProject, container_name, is_running};
+use super::interrupts::Interrupts;
+use super::prepare::Prepared;
+use super::progress::Goal;
 use super::service_state::{has_ended, is_paused};
-use super::{ProjectFlags, containers, merge, submit};
+use super::{ProjectFlags, containers, schedules, submit};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
@@ -35,8 +36,21 @@ pub struct Selected {
 }
 
 impl Selection {
-    /// A service that only the file has is no error, and neither is a project without containers.
+    /// Like [`Self::find_with_schedules`], for a command that only applies to containers.
     pub async fn find(&self) -> anyhow::Result<Selected> {
+        let selected = self.find_with_schedules().await?;
+        if let Some((service, job)) = self.services.iter().find_map(|service| Some((service, selected.project.scheduled_job(service)?))) {
+            anyhow::bail!(
+                "{service:?} runs on a schedule: `pannier job status {0}` lists its runs, `pannier job periodic force {0}` starts one, and \
+                 `pannier compose down {service}` ends the schedule",
+                job.id
+            );
+        }
+        Ok(selected)
+    }
+
+    /// A service that only the file has is no error, and neither is a project without containers.
+    async fn find_with_schedules(&self) -> anyhow::Result<Selected> {
         let ((name, from_file), session) = (self.project.name(&self.connection).await?, self.connection.open()?);
         let is_written =
             |name: &String| from_file.as_ref().is_some_and(|file| file.service(name).is_some() || file.inactive_services.contains(name));
@@ -45,13 +59,6 @@ impl Selection {
             (Some(_), true) => DeployedProject::find(&session.client, &name).await?,
             _ => DeployedProject::require(&session.client, &name, &unknown).await?,
         };
-        if let Some((service, job)) = self.services.iter().find_map(|service| Some((service, project.scheduled_job(service)?))) {
-            anyhow::bail!(
-                "{service:?} runs on a schedule: `pannier job status {0}` lists its runs, `pannier job periodic force {0}` starts one, and \
-                 `pannier compose down {service}` ends the schedule",
-                job.id
-            );
-        }
         let is_active = |name: &String| from_file.as_ref().is_none_or(|file| file.service(name).is_some());
         let services =
             if self.services.is_empty() { project.services().into_iter().filter(is_active).collect() } else { self.services.clone() };
@@ -73,31 +80,23 @@ pub struct StartArgs {
 
 impl StartArgs {
     pub async fn run(self) -> Outcome {
-        let Selected { session, project, services: named, .. } = self.selection.find().await?;
+        let Selected { session, project, services: named, .. } = self.selection.find_with_schedules().await?;
         let known = project.services();
         if let Some(missing) = named.iter().find(|name| !known.contains(name)).or(named.is_empty().then_some(&project.name)) {
             bail!("{missing:?} has no container to start; `pannier compose up` creates it");
         }
         let services = project.with_dependencies(&named);
-        let crashed = prepare::crashed(&project, &project.existing(&session.client, &[]).await?);
-        let edit = |job: &mut serde_json::Value| {
-            for group in merge::groups_mut(job).iter_mut().filter(|group| services.contains(name_of(group))) {
-                merge::start_created(group);
-                if crashed.contains(name_of(group)) {
-                    merge::force_replacement(group);
-                    merge::stop_first(group);
-                }
-            }
-        };
-        let prepared = Prepared::of_deployed(&session.client, project, edit).await?;
-        let awaited = services.iter().map(|name| (name.clone(), Need::Started)).collect();
-        Box::pin(submit::deploy(&session, Prepared { awaited, ..prepared }, Goal { needs_health: self.wait, timeout: None }, false))
-            .await?;
+        let prepared = Prepared::starting(&session.client, project, &services).await?;
+        let goal = Goal { needs_health: self.wait, timeout: None };
+        // A run would fail while the services that it uses are still stopped.
+        if let Some(started) = Box::pin(submit::deploy_until(&session, prepared, goal, false, &mut Interrupts::default())).await? {
+            schedules::resume(&session.client, &started, &named).await?;
+        }
         Ok(Exit::Ok)
     }
 }
 
-/// Stop containers, and keep them with their files for `start`
+/// Stop containers and schedules, and keep them with their files for `start`
 #[derive(Args)]
 #[command(after_help = "Examples:\n  pannier compose stop\n  pannier compose stop -t 60 web worker")]
 pub struct StopArgs {
@@ -110,10 +109,12 @@ pub struct StopArgs {
 
 impl StopArgs {
     pub async fn run(self) -> Outcome {
-        let Selected { session, project, containers, .. } = self.selection.find().await?;
+        let Selected { session, project, services, containers } = self.selection.find_with_schedules().await?;
+        // The containers also stop if the token may not change the schedules.
+        let paused = Box::pin(schedules::pause(&session.client, &project, &services)).await;
         containers::stop_in_order(&session.client, &project, &containers, self.timeout).await?;
         containers.iter().filter(|row| !has_ended(row)).for_each(|row| note(&format!("Stopped {}", container_name(row))));
-        Ok(Exit::Ok)
+        paused.map(|()| Exit::Ok)
     }
 }
 

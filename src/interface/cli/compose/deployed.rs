@@ -12,6 +12,7 @@ use pannier_compose::Project;
 use pannier_model::Job;
 use pannier_model::container::ONE_OFF_KEY;
 use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::job::JobSubmission;
 use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::status::{ClientStatus, DesiredStatus};
 
@@ -181,6 +182,14 @@ pub async fn job(client: &Client, id: &str) -> Result<Option<JobDocument>, Clien
     match client.job(id).await {
         Err(error) if error.is_not_found() => Ok(None),
         other => other.map(Some),
+    }
+}
+
+/// The text from which this version of the job was made, if the servers have it and the token may read it.
+pub async fn source(client: &Client, job: &JobDocument) -> Result<Option<JobSubmission>, ClientError> {
+    match client.job_submission(&job.id, job.version).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        other => unless_denied(other.map(Some)),
     }
 }
 

@@ -41,7 +41,7 @@ struct Location {
 /// Store variables, and update the services that use them
 #[derive(Args)]
 #[command(after_help = "\
-The file refers to them as ${NAME}. The shell and .env win over them. If an updated service fails, the old values are restored.
+The file refers to them as ${NAME}. The shell and --env-file win over them. If an updated service fails, the old values are restored.
 
 Examples:
   pannier compose env set DB_PASSWORD=@password.txt

@@ -13,6 +13,7 @@ pub mod deployed;
 pub mod docker_name;
 mod down;
 mod earlier_copies;
+mod empty_volumes;
 mod env;
 mod exec;
 mod flags;
@@ -21,6 +22,7 @@ mod interrupts;
 mod logs;
 mod ls;
 mod merge;
+mod needed;
 mod network_users;
 mod port_moves;
 mod prepare;
@@ -30,6 +32,8 @@ mod pull;
 mod remove;
 mod restart;
 mod run;
+mod scale;
+mod schedules;
 pub mod service_state;
 mod submit;
 mod summary;
@@ -52,7 +56,7 @@ pub enum ComposeCommand {
     Build(build::BuildArgs),
     Pull(pull::PullArgs),
     Create(up::CreateArgs),
-    Scale(up::ScaleArgs),
+    Scale(scale::ScaleArgs),
     Start(control::StartArgs),
     Stop(control::StopArgs),
     Restart(restart::RestartArgs),

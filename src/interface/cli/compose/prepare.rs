@@ -9,7 +9,7 @@ use super::deployed::{self, DeployedProject, items, name_of};
 use super::progress::Need;
 use super::service_state::{is_stopped, task};
 use super::variables::StoredVariables;
-use super::{contents, flags, merge, port_moves, pull, summary, target};
+use super::{contents, empty_volumes, flags, merge, port_moves, pull, schedules, summary, target};
 use crate::jobs::jobspec_input::{MAX_SOURCE_BYTES, report};
 use crate::output::note;
 use pannier_client::{Client, ClientError};
@@ -35,6 +35,8 @@ pub struct Request {
     pub removes_orphans: bool,
     /// New services get no containers yet.
     pub only_creates: bool,
+    /// An empty volume may take the place of one with data.
+    pub starts_empty: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -85,6 +87,22 @@ impl Prepared {
             }
         }
         Ok(Self { before, containers, requests, variables: Vec::new(), awaited: BTreeMap::new() })
+    }
+
+    /// Starts services as they are deployed.
+    pub async fn starting(client: &Client, project: DeployedProject, services: &BTreeSet<String>) -> anyhow::Result<Self> {
+        let crashed = crashed(&project, &project.existing(client, &[]).await?);
+        let edit = |job: &mut Value| {
+            for group in merge::groups_mut(job).iter_mut().filter(|group| services.contains(name_of(group))) {
+                merge::start_created(group);
+                if crashed.contains(name_of(group)) {
+                    merge::force_replacement(group);
+                    merge::stop_first(group);
+                }
+            }
+        };
+        let awaited = services.iter().map(|name| (name.clone(), Need::Started)).collect();
+        Ok(Self { awaited, ..Self::of_deployed(client, project, edit).await? })
     }
 }
 
@@ -201,6 +219,9 @@ pub async fn from_files(
         Box::pin(super::earlier_copies::require_saved(client, &project, row)).await?;
     }
     flags::print_warnings(&project);
+    if !request.starts_empty {
+        Box::pin(empty_volumes::refuse(client, &project, &before, &requests)).await?;
+    }
     notes.iter().for_each(|text| note(text));
     summary::hint_at_docker_volumes(&project, &options.target);
     let is_spread = project.services.iter().any(|service| service.is_spread);
@@ -237,7 +258,7 @@ async fn has_lost_volumes(client: &Client, project: &DeployedProject) -> Result<
 }
 
 /// The services whose container has failed for good. The servers repeat a failed step by themselves.
-pub fn crashed(project: &DeployedProject, containers: &[AllocationListStub]) -> BTreeSet<String> {
+fn crashed(project: &DeployedProject, containers: &[AllocationListStub]) -> BTreeSet<String> {
     let failed = containers.iter().filter(|row| row.client_status == ClientStatus::Failed && !project.is_step(&row.task_group));
     failed.map(|row| row.task_group.clone()).collect()
 }
@@ -277,6 +298,11 @@ impl Draft<'_> {
             let new = written.iter().find(|request| request.job["ID"] == id.as_str());
             let old = self.before.job(&id).filter(|job| !job.stop).map(JobDocument::json);
             let Some(mut job) = merge::jobs(new.map(|new| &new.job), old, self.applied, &kept) else { continue };
+            let is_started =
+                !self.request.only_creates && items(&job, "TaskGroups").iter().any(|group| self.selected.contains(name_of(group)));
+            if !is_started && self.before.job(&id).is_some_and(schedules::is_paused) {
+                schedules::set_enabled(&mut job, false);
+            }
             // No service waits for one that this command does not start.
             merge::retain_dependencies(&mut job, |name, needed| {
                 exists(needed) && (!self.selected.contains(name) || self.selected.contains(needed) || !is_down(needed))

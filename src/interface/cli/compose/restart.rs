@@ -6,10 +6,10 @@ use anyhow::bail;
 use clap::Args;
 use serde_json::Value;
 
-use super::containers;
 use super::control::{Selected, Selection};
 use super::deployed::{DeployedProject, container_name, is_running, items, name_of};
 use super::service_state::is_stopped;
+use super::{containers, schedules};
 use crate::exit::{Exit, Outcome};
 use crate::jobs::restart::fallback::{is_serving_replica, until_healthy};
 use crate::jobs::restart::monitor::{Ending, InterruptNote, Monitor};
@@ -59,6 +59,7 @@ impl RestartArgs {
             note(&text);
         }
         in_order(&session.client, &project, &rows, self.timeout).await?;
+        schedules::resume(&session.client, &project, &services).await?;
         let is_restarted = |group: &&Value| rows.iter().any(|row| row.task_group == name_of(group));
         for group in project.groups().filter(is_restarted).filter(|group| has_sent_files(&group["Tasks"][0])) {
             note(&format!("{} still has the files that were sent last; `pannier compose up` sends their changes.", name_of(group)));

@@ -9,9 +9,8 @@ use super::build::BuildFlags;
 use super::deployed::{DeployedProject, is_running};
 use super::exec::parse_variable;
 use super::interrupts::Interrupts;
-use super::prepare::{self, Request};
-use super::progress::{Goal, Need};
-use super::{ProjectFlags, merge, submit, target, temporary_job};
+use super::needed::NeededServices;
+use super::{ProjectFlags, flags, merge, prepare, target, temporary_job};
 use crate::allocations::channel::RemoteTask;
 use crate::allocations::exec::attach;
 use crate::connection::{Connection, Session};
@@ -24,7 +23,8 @@ use pannier_util::builtin::Adjusted;
 /// Run a command in a new container with the settings and volumes of a service
 #[derive(Args)]
 #[command(mut_arg("project_name", |name| name.short(None)), after_help = "\
-The services that it depends on are started first. The container is removed afterwards, and the exit code is that of the command.
+The services that it depends on are started first; those that are deployed keep their settings.
+The container is removed afterwards, and the exit code is that of the command.
 
 Examples:
   pannier compose run --rm web ./manage.py createsuperuser
@@ -111,27 +111,18 @@ impl RunArgs {
     /// Returns `false` after Ctrl-C.
     async fn start_dependencies(&self, session: &Session, outline: &Project, interrupts: &mut Interrupts) -> anyhow::Result<bool> {
         let named = std::slice::from_ref(&self.service);
-        let service = outline.service(&self.service).context("the service is not active")?;
-        let built = if self.no_deps { named.iter().cloned().collect() } else { outline.with_dependencies(named) };
+        let mut needed = Box::pin(NeededServices::dependencies_of(session, outline, if self.no_deps { &[] } else { named })).await?;
+        needed.removes_orphans = self.remove_orphans;
+        if self.images.build {
+            for service in outline.services.iter().filter(|service| service.build.is_some() && needed.deployed.contains(&service.name)) {
+                note(&format!("{0} keeps its deployed image; `pannier compose up -d --build {0}` replaces it.", service.name));
+            }
+        }
+        let built = needed.missing.iter().chain(named).cloned().collect();
         if interrupts.until_first(Box::pin(self.images.provide_images(session, outline, &built))).await.transpose()?.is_none() {
             return Ok(false);
         }
-        if self.no_deps || service.dependencies.is_empty() {
-            return Ok(true);
-        }
-        let mut options = self.project.options(named)?;
-        let request = Request { services: service.dependencies.clone(), removes_orphans: self.remove_orphans, ..Request::default() };
-        let preparing = Box::pin(prepare::from_files(&session.client, outline, &mut options, &request));
-        let Some((_, mut prepared)) = interrupts.until_first(preparing).await.transpose()? else { return Ok(false) };
-        for name in &service.dependencies {
-            let need = match (outline.service(name).is_some_and(|other| other.runs_once), service.awaits_health.contains(name)) {
-                (true, _) => Need::Succeeded,
-                (_, true) => Need::Healthy,
-                _ => Need::Started,
-            };
-            prepared.awaited.insert(name.clone(), need);
-        }
-        Ok(Box::pin(submit::deploy_until(session, prepared, Goal::STARTED, true, interrupts)).await?.is_some())
+        Box::pin(needed.start(self.project.options(named)?, interrupts)).await
     }
 
     async fn start(&self, session: &Session, outline: &Project, id: &str) -> anyhow::Result<RemoteTask> {
@@ -157,6 +148,7 @@ impl RunArgs {
         );
         let (mut project, mut requests) =
             Box::pin(prepare::convert(client, &deployed, &mut Options { target, one_off: Some(one_off), ..options })).await?;
+        flags::print_warnings(&project);
         let mut request = requests.pop().context("the service is not active")?;
         merge::groups_mut(&mut request.job).iter_mut().for_each(|group| merge::name_sender(group, None, &project.directory));
         let is_spread = |name: &str| deployed.groups().any(|group| group["Name"] == name && group["AnyNode"] == true);

@@ -114,6 +114,10 @@ pub async fn print_addresses(
     }
     for job in deployed.jobs.iter().filter(|job| !job.stop && job.periodic.is_some()) {
         let service = job.task_groups.first().map_or("", |group| &group.name);
+        if super::schedules::is_paused(job) {
+            print(&super::schedules::paused_note(service))?;
+            continue;
+        }
         print(&format!("{service} runs on its schedule; `pannier job status {}` shows the next run and the last ones.", job.id))?;
     }
     for job in deployed.jobs.iter().filter(|job| !job.stop && job.has_ingress()) {

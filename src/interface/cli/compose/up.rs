@@ -1,6 +1,5 @@
-//! `compose up`, `create` and `scale`: start or update a project.
+//! `compose up` and `create`: start or update a project.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -93,6 +92,9 @@ pub struct ChangeArgs {
     /// Remove the services that the file no longer has [env: COMPOSE_REMOVE_ORPHANS]
     #[arg(long)]
     remove_orphans: bool,
+    /// Let services start on empty volumes in place of volumes with data, which are kept
+    #[arg(long)]
+    start_empty: bool,
     #[command(flatten)]
     images: BuildFlags,
     #[command(flatten)]
@@ -109,7 +111,7 @@ enum Pull {
     Always,
 }
 
-fn parse_scale(text: &str) -> Result<(String, u32), String> {
+pub fn parse_scale(text: &str) -> Result<(String, u32), String> {
     let parsed = text.split_once('=').and_then(|(service, count)| Some((service.to_owned(), count.parse().ok()?)));
     parsed.ok_or_else(|| "expected SERVICE=NUMBER, such as web=3".to_owned())
 }
@@ -168,6 +170,7 @@ impl ChangeArgs {
             },
             pulls_always: self.pull == Pull::Always,
             removes_orphans: self.remove_orphans || from_environment == Some(true),
+            starts_empty: self.start_empty,
             ..Request::default()
         };
         let options = Options { scales: self.scale.iter().cloned().collect(), ..self.project.options(&self.services)? };
@@ -240,36 +243,6 @@ impl CreateArgs {
         let mut update = Box::pin(self.change.update(&session)).await?;
         update.request.only_creates = true;
         Box::pin(self.change.images.provide_images(&session, &update.outline, &update.request.selected(&update.outline))).await?;
-        Box::pin(update.apply(&mut Interrupts::default())).await?;
-        Ok(Exit::Ok)
-    }
-}
-
-/// Set the number of containers of services, until the next `up`
-#[derive(Args)]
-#[command(after_help = "Examples:\n  pannier compose scale worker=4")]
-pub struct ScaleArgs {
-    /// The services with their numbers
-    #[arg(value_name = "SERVICE=NUMBER", required = true, value_parser = parse_scale)]
-    scales: Vec<(String, u32)>,
-    /// Do not start the services that they depend on
-    #[arg(long)]
-    no_deps: bool,
-    #[command(flatten)]
-    project: ProjectFlags,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-impl ScaleArgs {
-    pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
-        let services: Vec<String> = self.scales.iter().map(|(service, _)| service.clone()).collect::<BTreeSet<_>>().into_iter().collect();
-        let (outline, options) = (self.project.outline(&session.client, &services).await?, self.project.options(&services)?);
-        let request = Request { services, skips_dependencies: self.no_deps, ..Request::default() };
-        Box::pin(BuildFlags::default().provide_images(&session, &outline, &request.selected(&outline))).await?;
-        let options = Options { scales: self.scales.into_iter().collect(), ..options };
-        let mut update = Update { session: &session, outline, options, request, goal: Goal::STARTED, rolls_back: true };
         Box::pin(update.apply(&mut Interrupts::default())).await?;
         Ok(Exit::Ok)
     }

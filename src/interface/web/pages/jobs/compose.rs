@@ -114,7 +114,7 @@ async fn read(context: &PageContext, form: &Form) -> Result<Planned, RequestErro
         return Err(RequestError::bad("the project needs a name: enter it below, or write `name` in the file"));
     }
     let mut plan = apply::plan(&ViewerApi(context), &directory, false, None).await.map_err(failed)?;
-    plan.refuse_empty_volumes("`pannier compose up` starts it without that data");
+    plan.refuse_empty_volumes("`pannier compose up --start-empty` starts it without that data");
     if plan.has_errors() || plan.steps.is_empty() {
         let skipped = directory.skipped.iter().map(|skipped| skipped.reason.clone());
         return Err(RequestError::bad(plan.problems.iter().map(apply::line_of).chain(skipped).collect::<Vec<_>>().join("\n")));
