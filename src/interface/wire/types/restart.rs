@@ -100,8 +100,13 @@ impl JobRestart {
             0 => String::new(),
             count => format!(", and {count} failed"),
         };
+        // Nobody follows the last batch of a cancelled restart.
+        let unobserved = match self.count(&RestartPhase::Restarting) {
+            count @ 1.. if self.status == RestartStatus::Cancelled => format!(" The restart of {count} more had already begun."),
+            _ => String::new(),
+        };
         format!(
-            "The restart {state}. {} of {} instances have been restarted{failed}.",
+            "The restart {state}. {} of {} instances have been restarted{failed}.{unobserved}",
             self.count(&RestartPhase::Done),
             self.instances.len()
         )

@@ -231,6 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_cancelled_restart_counts_its_last_batch() {
+        let instances = json!([{"Phase": "restarting"}, {"Phase": "waiting"}]);
+        let restart: JobRestart =
+            serde_json::from_value(json!({"Status": "cancelled", "Cause": "request", "Instances": instances})).unwrap();
+        assert!(restart.summary().ends_with("The restart of 1 more had already begun."), "{}", restart.summary());
+    }
+
+    #[test]
     fn only_a_wait_that_may_end_soon_is_followed() {
         let waiting = |kind: &str| -> JobRestart { serde_json::from_value(json!({"Status": "running", "Wait": {"Kind": kind}})).unwrap() };
         assert_eq!(ending_of(&waiting("failure"), Duration::ZERO), Some(Ending::Halted));
