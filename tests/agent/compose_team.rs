@@ -145,12 +145,17 @@ fn another_volume_under_a_service_needs_a_flag() {
         return;
     }
     let project = Project::new();
-    let mount = |volume: &str| write(&project, json!({"db": {"command": "sleep 600", "volumes": [format!("{volume}:/data")]}}));
+    let image = project.registry.push("app:1", &json!({}));
+    let mount = |volume: &str| {
+        let db = json!({"image": image, "command": "sleep 600", "stop_signal": "SIGKILL", "volumes": [format!("{volume}:/data")]});
+        project.write("compose.yaml", &format!("name: shop\nservices:\n  db: {db}\n"));
+    };
     let files = || project.ok(&["exec", "-T", "db", "sh", "-c", "echo /data/*"]);
     mount("data");
     project.ok(&["up", "-d"]);
     project.ok(&["exec", "-T", "db", "sh", "-c", "echo >/data/orders"]);
     mount("renamed");
+    assert!(project.fails(&["run", "-T", "db", "sh", "-c", ":"]).contains("name: shop_data"));
     assert!(project.fails(&["up", "-d"]).contains("name: shop_data"));
     let as_job = project.agent.cli(&["job", "run", &project.path("compose.yaml").display().to_string()]);
     assert!(String::from_utf8_lossy(&as_job.stderr).contains("--start-empty"), "{as_job:?}");

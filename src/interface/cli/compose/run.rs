@@ -10,7 +10,7 @@ use super::deployed::{DeployedProject, is_running};
 use super::exec::parse_variable;
 use super::interrupts::Interrupts;
 use super::needed::NeededServices;
-use super::{ProjectFlags, flags, merge, prepare, target, temporary_job};
+use super::{ProjectFlags, empty_volumes, flags, merge, prepare, target, temporary_job};
 use crate::allocations::channel::RemoteTask;
 use crate::allocations::exec::attach;
 use crate::connection::{Connection, Session};
@@ -146,8 +146,14 @@ impl RunArgs {
             !target.is_earlier_cluster,
             "`run` needs release 0.12 on all nodes; `pannier compose exec` uses a running container"
         );
-        let (mut project, mut requests) =
-            Box::pin(prepare::convert(client, &deployed, &mut Options { target, one_off: Some(one_off), ..options })).await?;
+        let mut options = Options { target, one_off: Some(one_off), ..options };
+        let (mut project, mut requests) = Box::pin(prepare::convert(client, &deployed, &mut options)).await?;
+        // The next `up` would take a volume that this container has created for one with data.
+        if !deployed.jobs.is_empty() && project.volumes.iter().any(|volume| !options.target.volumes.contains(&volume.name)) {
+            let mut options = Options { one_off: None, keeps_variables: true, ..options };
+            let (whole, jobs) = Box::pin(prepare::convert(client, &deployed, &mut options)).await?;
+            Box::pin(empty_volumes::refuse(client, &whole, &deployed, &jobs)).await?;
+        }
         flags::print_warnings(&project);
         let mut request = requests.pop().context("the service is not active")?;
         merge::groups_mut(&mut request.job).iter_mut().for_each(|group| merge::name_sender(group, None, &project.directory));

@@ -26,7 +26,7 @@ use pannier_wire::types::job::JobRegisterRequest;
 /// Set the number of containers of services, until the next `up`
 #[derive(Args)]
 #[command(after_help = "\
-The containers have the deployed settings, even if the file has changed since.
+A deployed service keeps its settings, even if the file has changed. Other services start from the file.
 
 Examples:
   pannier compose scale worker=4")]
