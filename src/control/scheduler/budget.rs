@@ -77,6 +77,12 @@ impl<'a> Judge<'a> {
         allocation.judge(circumstances, self.now)
     }
 
+    /// Whether the allocation is a failed canary of a service whose deployment is over. Nothing replaces it, so no act may wait for it.
+    pub fn is_abandoned_canary(&self, allocation: &Allocation) -> bool {
+        let is_additional = allocation.is_canary() && self.job.job_type == JobType::Service;
+        is_additional && allocation.is_client_terminal() && allocation.deployment != self.active_deployment
+    }
+
     fn older_version(&self, version: &JobRef) -> Option<Arc<Job>> {
         if version.modify_index == self.job.job_modify_index { None } else { self.view.job_spec(version) }
     }
@@ -103,7 +109,8 @@ impl<'a> Judge<'a> {
         let slot = |allocation: &Allocation| if is_per_node { allocation.node_id.0 } else { allocation.index.into() };
         for allocation in allocations {
             // The canary of a service is an additional instance, which may get no traffic. But it takes its turn in a restart.
-            if allocation.is_canary() && !is_per_node && !matches!(act, Act::Restart(_)) {
+            let takes_turn = matches!(act, Act::Restart(_)) && !self.is_abandoned_canary(allocation);
+            if allocation.is_canary() && !is_per_node && !takes_turn {
                 budget.free.insert(allocation.id);
                 continue;
             }

@@ -10,7 +10,7 @@ use crate::staging::{Turn, Turns};
 use crate::view::StateView;
 use pannier_model::actor::ActorKind;
 use pannier_model::fleet::Hold;
-use pannier_model::{Allocation, Job, JobRef, Node, NodeId, Task, TaskGroup};
+use pannier_model::{Allocation, Job, JobRef, Node, NodeId, StopReason, Task, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 pub struct Versions<'a> {
@@ -135,7 +135,13 @@ impl<'a> Versions<'a> {
         if self.is_postponed || self.holds(allocation.node_id) {
             return Turn::LeftOut;
         }
-        self.stages.map_or(Turn::Now, |stages| stages.turn(allocation.id))
+        let Some(stages) = self.stages else { return Turn::Now };
+        // The stages do not list the failed instances of a renamed group, so the node decides.
+        let is_unlisted = allocation.is_client_terminal() && self.job.group(&allocation.group).is_none();
+        if is_unlisted && self.view.node(allocation.node_id).is_some_and(|node| self.older_on(&node).is_some()) {
+            return Turn::Later;
+        }
+        stages.turn(allocation.id)
     }
 
     /// Whether a held instance may count for the newest version, because its group has not changed. Other groups may depend on that.
@@ -150,6 +156,15 @@ impl<'a> Versions<'a> {
         let held = self.held.get(&node.id).map(|held| held.version.reference());
         let version = held.or_else(|| self.stages?.older_version(node, self.now).cloned());
         version.filter(|version| *version != self.job.reference())
+    }
+
+    /// The version in which an instance returns after the restore or move of its volume, if a newer one has to wait for a window.
+    pub fn after_interruption<'r>(&self, stopped: &'r Allocation) -> Option<&'r JobRef> {
+        let staging = self.job.staging.as_ref()?;
+        let has_windows = staging.all_stages().iter().any(|stage| !staging.windows_of(stage).is_empty());
+        let must_wait = has_windows && self.stages.is_some() && !is_automatic_revert(self.job);
+        let is_interrupted = StopReason::of(stopped) == Some(StopReason::VolumeTaken);
+        (must_wait && is_interrupted && is_outdated(self.view, self.job, &stopped.job)).then_some(&stopped.job)
     }
 
     /// Whether the group exists only in versions that wait for the end of a hold.

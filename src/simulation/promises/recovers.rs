@@ -9,7 +9,7 @@ use crate::scenario::job_file::{PILOT, release_of};
 use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind};
 use crate::tasks::Task;
 use crate::world::{World, machine_of, node_id};
-use pannier_model::restart::Restart;
+use pannier_model::restart::{Restart, Wait};
 use pannier_model::{AllocClientStatus, DeploymentStatus, EvalStatus, Job};
 
 /// The time after which a node that has returned gets work again.
@@ -124,7 +124,10 @@ fn problem_of_service(world: &World, number: usize, job: &Job) -> Option<Violati
     if let Some(task) = working.iter().filter(|task| task.release != release_of(job)).nth(spared.min(app.tolerated_failures())) {
         return Some(Violation::of_task(Breach::MixedReleases, task, format_args!("is not replaced by release {}", release_of(job))));
     }
-    if let Some(restart) = world.state.objects::<Restart>().find(|restart| restart.job == job.key && restart.is_running()) {
+    // The cluster cannot know that a disconnected machine is dead.
+    let awaits_dead_machine = |restart: &Restart| world.death().is_some() && matches!(restart.wait, Some(Wait::Node { .. }));
+    let mut restarts = world.state.objects::<Restart>().filter(|restart| restart.job == job.key && restart.is_running());
+    if let Some(restart) = restarts.find(|restart| !awaits_dead_machine(restart)) {
         return violation(Breach::Unsettled, format!("its restart does not end: {:?}", restart.wait));
     }
     if world.death().is_none() && world.state.evaluations_of_job(&job.key).any(|evaluation| evaluation.status == EvalStatus::Blocked) {

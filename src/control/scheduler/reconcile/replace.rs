@@ -58,6 +58,8 @@ impl Replacements<'_, '_> {
             self.context.versions.stages.is_some_and(Turns::is_open) && StopReason::of(row) == Some(StopReason::Updated)
         };
         let node = previous.as_ref().filter(is_emptied).and_then(|row| self.context.node(row.node_id)).filter(|node| node.is_placeable());
+        let interrupted = previous.as_deref().and_then(|stopped| self.context.versions.after_interruption(stopped));
+        let older = interrupted.filter(|version| self.older_group(version).is_some()).or(older);
         let spec = self.not_before(older.filter(|_| node.is_none()).cloned(), self.last_of(index).map(|row| &**row));
         let node = node.filter(|_| previous.as_ref().is_some_and(|row| self.context.has_same_volumes(row, self.group)));
         Instance { spec, only_on: node.map(|node| node.id), previous, ..Instance::new(index) }

@@ -151,10 +151,7 @@ pub fn step(
         verdict = survey.verdict(release.progress.stage as usize, now);
     }
     let mut is_proved = release.progress.stage as usize >= survey.stages.len();
-    if is_proved
-        && job.stable
-        && let Some(why) = survey.late_failures()
-    {
+    if is_proved && let Some(why) = survey.late_failures() {
         verdict = Verdict::Fail(why);
         is_proved = false;
     }

@@ -23,7 +23,7 @@ pub enum Verdict {
 }
 
 impl Survey {
-    /// A `current` stage after the last one means that the version is proved. All nodes then get their turn, even if some fail.
+    /// A `current` stage after the last one means that the version is proved. Only [`Self::late_failures`] halts it then.
     pub(super) fn verdict(&self, current: usize, now: Timestamp) -> Verdict {
         let Some(stage) = self.stages.get(current) else {
             return self.unfinished_work(current).unwrap_or_else(|| self.excess_failures(current).map_or(Verdict::Finished, Verdict::Fail));
@@ -60,7 +60,7 @@ impl Survey {
         }
     }
 
-    /// Why the nodes that have missed a release must not go on to get it: it has broken more of them than their stage allows.
+    /// Why a proved version must not replace further working instances: it has broken more nodes than their stage allows.
     pub(super) fn late_failures(&self) -> Option<String> {
         let is_broken =
             |instance: &FleetInstance| self.failures.contains_key(&instance.node.id) && !instance.is_outdated && !instance.works;

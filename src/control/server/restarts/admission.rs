@@ -100,10 +100,12 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
 fn members<'a>(Situation { state, job, permits, now }: Situation<'a>, restart: &Restart, queue: &Queue) -> Vec<Member<'a>> {
     let groups = &restart.options.groups;
     let mut members = Vec::new();
+    let view = View(state);
+    let judge = Judge::new(&view, job, now);
     for allocation in state.allocations_of_job(&job.key) {
         let is_waiting = queue.waiting.contains(&allocation.id);
         let is_covered = job.group(&allocation.group).is_some() && (groups.is_empty() || groups.contains(&allocation.group));
-        if (is_waiting || (is_covered && allocation.is_current()))
+        if (is_waiting || (is_covered && allocation.is_current() && !judge.is_abandoned_canary(allocation)))
             && let Some(node) = state.node(allocation.node_id)
         {
             members.push(Member {

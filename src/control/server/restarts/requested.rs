@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use super::Refusal;
 use super::admission::{Queue, Situation, admit};
+use crate::View;
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions, RestartStatus, RestartedInstance, Slot, Wait};
 use pannier_model::verdict::{Failure, Observation, Verdict};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, EvalStatus, Job, TaskRunState, Text, event_kind};
+use pannier_scheduler::budget::Judge;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -39,7 +41,10 @@ pub(super) fn start(state: &State, job: &Job, options: &RestartOptions, now: Tim
     if let Some(unknown) = options.tasks.iter().find(|name| job.groups.iter().all(|group| group.task(name).is_none())) {
         return Err(Refusal::UnknownTask(id, unknown.clone()));
     }
-    let chosen = state.allocations_of_job(&job.key).filter(|allocation| is_chosen(state, job, options, allocation));
+    let view = View(state);
+    let judge = Judge::new(&view, job, now);
+    let candidates = state.allocations_of_job(&job.key).filter(|allocation| !judge.is_abandoned_canary(allocation));
+    let chosen = candidates.filter(|allocation| is_chosen(state, job, options, allocation));
     let instances: Vec<_> = chosen
         .map(|allocation| RestartedInstance { alloc: allocation.id, slot: Slot::of(job, allocation), phase: Phase::Waiting })
         .collect();
@@ -188,6 +193,10 @@ impl Order<'_> {
     fn progress(&self, newest: Option<&Allocation>) -> Progress {
         let original = self.situation.state.allocation(self.instance.alloc).map(|allocation| &**allocation);
         let replacement = newest.filter(|new| original.is_none_or(|old| new.create_index > old.create_index));
+        let Situation { state, job, now, .. } = self.situation;
+        if replacement.or(original).is_some_and(|last| Judge::new(&View(state), job, now).is_abandoned_canary(last)) {
+            return Progress::Ended(Phase::Skipped);
+        }
         match (original, replacement) {
             (Some(own), _) if own.is_current() => self.progress_in_place(own),
             (_, Some(replacement)) => self.judge(replacement),

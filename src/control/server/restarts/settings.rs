@@ -67,6 +67,12 @@ fn is_failed_revert(state: &State, job: &Job) -> bool {
     pannier_scheduler::is_automatic_revert(job) && latest.is_some_and(|deployment| deployment.status == DeploymentStatus::Failed)
 }
 
+/// Whether the settings have changed since the job's latest deployment began. Its instances may have recovered by themselves since.
+fn has_newer_settings(state: &State, job: &Job, now: Timestamp) -> bool {
+    let Some(deployment) = state.latest_deployment(&job.key) else { return false };
+    !job.stop && changed_at(state, job).is_some_and(|at| deployment.create_time < at && at <= now)
+}
+
 pub struct CorrectedSettings {
     variables: watch::Receiver<u64>,
     /// The controller is idle from this time on, until a variable changes.
@@ -89,7 +95,7 @@ impl Controller for CorrectedSettings {
         let mut evaluations = Vec::new();
         for job in state.jobs() {
             let failed = retriable(&state, job, now);
-            if !failed.is_empty() && is_failed_revert(&state, job) {
+            if is_failed_revert(&state, job) && (!failed.is_empty() || has_newer_settings(&state, job, now)) {
                 let retried = server.redeploy(job, job.submitter.clone(), None).await;
                 retried.map_err(|error| RoundError::new("a failed revert cannot try its new settings yet", error))?;
             } else if !failed.is_empty() {
