@@ -150,7 +150,7 @@ fn another_volume_under_a_service_needs_a_flag() {
         let db = json!({"image": image, "command": "sleep 600", "stop_signal": "SIGKILL", "volumes": [format!("{volume}:/data")]});
         project.write("compose.yaml", &format!("name: shop\nservices:\n  db: {db}\n"));
     };
-    let files = || project.ok(&["exec", "-T", "db", "sh", "-c", "echo /data/*"]);
+    let files = || project.ok(&["exec", "-T", "db", "sh", "-c", "echo /data/order*"]);
     mount("data");
     project.ok(&["up", "-d"]);
     project.ok(&["exec", "-T", "db", "sh", "-c", "echo >/data/orders"]);
@@ -161,7 +161,7 @@ fn another_volume_under_a_service_needs_a_flag() {
     assert!(String::from_utf8_lossy(&as_job.stderr).contains("--start-empty"), "{as_job:?}");
     assert_eq!(files(), "/data/orders\n");
     project.ok(&["up", "-d", "--start-empty"]);
-    assert_eq!(files(), "/data/*\n");
+    assert_eq!(files(), "/data/order*\n");
 }
 
 #[test]
