@@ -62,8 +62,10 @@ impl Survey {
 
     /// Why a proved version must not replace further working instances: it has broken more nodes than their stage allows.
     pub(super) fn late_failures(&self) -> Option<String> {
+        // A task that keeps crashing works for a moment after each start.
+        let has_failed = |instance: &FleetInstance| !instance.works || matches!(instance.state, InstanceState::Failed(_));
         let is_broken =
-            |instance: &FleetInstance| self.failures.contains_key(&instance.node.id) && !instance.is_outdated && !instance.works;
+            |instance: &FleetInstance| self.failures.contains_key(&instance.node.id) && !instance.is_outdated && has_failed(instance);
         let is_at_risk = |instance: &FleetInstance| instance.state == InstanceState::Next && instance.works;
         let must_halt = self.instances.iter().any(is_broken) && self.instances.iter().any(is_at_risk);
         if must_halt { self.excess_failures(self.stages.len()) } else { None }
