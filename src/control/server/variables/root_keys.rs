@@ -11,7 +11,7 @@ use crate::{Server, ServerError, request_id};
 use pannier_model::signing_key::KeyId;
 use pannier_model::variable::{RootKey, RootKeyChange, Variable, VariableChange};
 use pannier_raft::Consistency;
-use pannier_state::{Command, State};
+use pannier_state::{Command, Rejection, State};
 use pannier_tls::TlsError;
 use pannier_tls::seal::SealKey;
 use pannier_util::clock::Timestamp;
@@ -19,6 +19,8 @@ use pannier_util::random::random_u128;
 
 /// Number of variables that are re-encrypted in parallel.
 const CONCURRENCY: usize = 32;
+
+const MAX_ATTEMPTS: usize = 10;
 
 /// Creates a key if this server cannot use any. Seals keys again that were sealed before this server joined its cluster.
 pub(crate) struct RootKeys;
@@ -78,8 +80,8 @@ impl Server {
             request_id::scope(random_u128(), Box::pin(self.reencrypt_releases())).await?;
             request_id::scope(random_u128(), Box::pin(self.reencrypt_auth_secrets())).await?;
             request_id::scope(random_u128(), Box::pin(self.reencrypt_certificates())).await?;
-            request_id::scope(random_u128(), Box::pin(self.reencrypt_alert_secrets())).await?;
-            request_id::scope(random_u128(), Box::pin(self.reencrypt_log_sinks())).await?;
+            despite_conflicts(|| Box::pin(self.reencrypt_alert_secrets())).await?;
+            despite_conflicts(|| Box::pin(self.reencrypt_log_sinks())).await?;
             request_id::scope(random_u128(), Box::pin(self.reencrypt_zones())).await?;
         }
         Ok(id)
@@ -119,6 +121,17 @@ impl Server {
             ServerError::Internal(problem.to_owned())
         })
     }
+}
+
+/// Repeats a re-encryption if one of its objects has changed meanwhile, as an alert channel does with each message.
+async fn despite_conflicts<F: Future<Output = Result<(), ServerError>>>(reencrypt: impl Fn() -> F) -> Result<(), ServerError> {
+    for _ in 1..MAX_ATTEMPTS {
+        match request_id::scope(random_u128(), reencrypt()).await {
+            Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) => {}
+            result => return result,
+        }
+    }
+    request_id::scope(random_u128(), reencrypt()).await
 }
 
 fn purpose(id: KeyId) -> Vec<u8> {
