@@ -192,6 +192,7 @@ impl Progress {
             // A keeper that does not answer its agent may still grant leases.
             since_grant: Some(self.leases.map_or(Duration::ZERO, |leases| now.saturating_sub(leases.granted_at))),
             is_primary_asking: !is_leaving && since_request.is_some_and(|since| since < ASKING_WITHIN),
+            is_relayed: false,
         }
     }
 
