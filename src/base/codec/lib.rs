@@ -41,6 +41,7 @@
 //! replacement instead, and continue to read the old one. `tests/golden/` has the bytes of every release. A test fails
 //! if they are read or written differently.
 
+mod last_field;
 mod reader;
 mod schema;
 mod writer;
@@ -49,6 +50,7 @@ use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
+pub use self::last_field::LastField;
 use self::schema::SCHEMA;
 pub use self::schema::{FIRST_LEVEL, LEVEL};
 

@@ -163,7 +163,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("CopyStatus", "is_last", 17),
     ("CopyStatus", "since_grant", 17),
     ("CopyStatus", "is_primary_asking", 17),
-    ("CopyStatus", "is_relayed", 17),
+    ("CopyStatus", "blocked_port", 17),
     ("Task", "follow_image", 8),
     ("SourceSettings", "previews", 14),
     ("SourceSettings", "preview", 14),

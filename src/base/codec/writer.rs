@@ -1,6 +1,7 @@
 //! Encodes values as bytes.
 
 use std::fmt::Display;
+use std::ops::RangeInclusive;
 
 use bincode::enc::{Encode, Encoder as _, EncoderImpl};
 use bincode::error::EncodeError;
@@ -18,8 +19,19 @@ const MAX_SINGLE_BYTE: u64 = 250;
 /// Appends `value` to `bytes`. Returns them with the lowest level that contains everything that the value uses. Fields newer than `cap`
 /// are left out, whatever their values are.
 pub(crate) fn write<T: Serialize>(value: &T, schema: &'static Schema, cap: u32, bytes: Vec<u8>) -> Result<(Vec<u8>, u32), CodecError> {
+    write_within(value, schema, FIRST_LEVEL..=cap, bytes)
+}
+
+/// Like [`write()`], with the layout of at least the first of `levels`.
+pub(crate) fn write_within<T: Serialize>(
+    value: &T,
+    schema: &'static Schema,
+    levels: RangeInclusive<u32>,
+    bytes: Vec<u8>,
+) -> Result<(Vec<u8>, u32), CodecError> {
+    let (level, cap) = levels.into_inner();
     let start = bytes.len();
-    let mut writer = Writer { encoder: EncoderImpl::new(Bytes(bytes), CONFIG), schema, cap, level: FIRST_LEVEL, needed: FIRST_LEVEL };
+    let mut writer = Writer { encoder: EncoderImpl::new(Bytes(bytes), CONFIG), schema, cap, level, needed: level };
     loop {
         value.serialize(&mut writer)?;
         if writer.needed == writer.level {

@@ -60,7 +60,7 @@ impl<'a, K: Ord + 'static, V: PartialEq + 'static> IntoIterator for &'a CopyOnWr
 
 impl<T: StaticDefault> PartialEq for CopyOnWrite<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.deref() == other.deref()
+        self.is_shared_with(other) || self.deref() == other.deref()
     }
 }
 

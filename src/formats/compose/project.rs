@@ -58,7 +58,11 @@ impl Project {
             Some(directory) => text.replace(directory, FIXED_ROOT),
             None => text,
         };
-        self.jobs.iter().map(|job| Jobspec { id: job.label().to_owned(), text: fixed(job.render().0) }).collect()
+        let text_of = |job: &Block| match self.parsed_jobs.iter().find(|(_, parsed)| *parsed.job.key.id == *job.label()) {
+            Some((text, _)) => text.clone(),
+            None => job.render().0,
+        };
+        self.jobs.iter().map(|job| Jobspec { id: job.label().to_owned(), text: fixed(text_of(job)) }).collect()
     }
 
     /// The job of one of its [`Self::jobspecs`], if the conversion has parsed this text already.

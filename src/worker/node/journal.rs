@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
@@ -19,8 +20,8 @@ use rocksdb::{BlockBasedOptions, DB, ErrorKind, IteratorMode, LogLevel, Options,
 use tokio::sync::{mpsc, oneshot};
 
 use super::task_runner::TaskRecord;
-use pannier_codec::{CodecError, Persisted};
-use pannier_model::{AllocId, Text};
+use pannier_codec::{CodecError, LastField, Persisted};
+use pannier_model::{AllocId, Job, Text};
 use pannier_rpc::Assignment;
 use pannier_util::rocksdb_error;
 use pannier_util::sync::lock;
@@ -78,6 +79,8 @@ pub struct Journal {
     requests: std::sync::Mutex<Option<mpsc::UnboundedSender<Request>>>,
     thread: std::sync::Mutex<Option<JoinHandle<()>>>,
     is_frozen: AtomicBool,
+    /// A new version of a job changes the assignments of all its groups at once.
+    last_job: std::sync::Mutex<Option<LastField<Job>>>,
 }
 
 impl Journal {
@@ -100,29 +103,40 @@ impl Journal {
         });
         let thread = spawned.map_err(|error| JournalError::Failed { path, problem: error.to_string() })?;
         let entries = result.await.map_err(|_| JournalError::Closed)??;
-        let journal = Self {
-            requests: std::sync::Mutex::new(Some(requests)),
-            thread: std::sync::Mutex::new(Some(thread)),
-            is_frozen: AtomicBool::new(false),
-        };
+        let journal = Self::served_by(requests);
+        *lock(&journal.thread) = Some(thread);
         Ok((journal, entries))
     }
 
     /// A journal whose writes go to the receiver of `requests` instead of RocksDB.
     pub fn served_by(requests: mpsc::UnboundedSender<Request>) -> Self {
-        Self { requests: std::sync::Mutex::new(Some(requests)), thread: Default::default(), is_frozen: AtomicBool::new(false) }
+        Self {
+            requests: std::sync::Mutex::new(Some(requests)),
+            thread: Default::default(),
+            is_frozen: AtomicBool::new(false),
+            last_job: Default::default(),
+        }
     }
 
     /// What changed of an allocation: its assignment, if it did, and tasks. On disk, all or none, when it returns.
     pub async fn put(&self, alloc: AllocId, assignment: Option<&Assignment>, tasks: &[(Text, TaskRecord)]) -> Result<(), JournalError> {
         let mut writes = Vec::with_capacity(tasks.len() + 1);
         if let Some(assignment) = assignment {
-            writes.push(Write::Put(assignment_key(alloc), pannier_codec::encode(assignment)?));
+            writes.push(Write::Put(assignment_key(alloc), self.encode(assignment)?));
         }
         for (name, record) in tasks {
             writes.push(Write::Put(task_key(alloc, name), pannier_codec::encode(record)?));
         }
         self.write(writes).await
+    }
+
+    fn encode(&self, Assignment { allocation, job }: &Assignment) -> Result<Vec<u8>, CodecError> {
+        let mut last_job = lock(&self.last_job);
+        let encoded_job = match &mut *last_job {
+            Some(known) if known.is_of(job) => known,
+            other => other.insert(LastField::new(Arc::clone(job))?),
+        };
+        encoded_job.encode_after::<Assignment>(allocation)
     }
 
     /// Forgets an allocation and its tasks.

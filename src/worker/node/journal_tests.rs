@@ -29,6 +29,21 @@ async fn keeps_what_it_acknowledged() {
     journal.close().await;
 }
 
+#[test]
+fn assignments_that_share_a_job_have_their_usual_bytes_at_any_level() {
+    let journal = Journal::served_by(mpsc::unbounded_channel().0);
+    let plain = testing::assignment("web");
+    let mut newer = plain.clone();
+    Arc::make_mut(&mut newer.job).same_node = true;
+    Arc::make_mut(&mut newer.allocation).endpoints.digests.push(("web".into(), "sha256:0".into()));
+    for job in [&plain.job, &newer.job] {
+        for allocation in [&plain.allocation, &newer.allocation, &plain.allocation] {
+            let assignment = Assignment { allocation: Arc::clone(allocation), job: Arc::clone(job) };
+            assert_eq!(journal.encode(&assignment).unwrap(), pannier_codec::encode(&assignment).unwrap());
+        }
+    }
+}
+
 /// A copy of the files of an open journal equals the state after a machine crash.
 #[tokio::test]
 async fn a_crash_after_the_acknowledgement_loses_nothing() {

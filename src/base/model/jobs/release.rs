@@ -235,6 +235,10 @@ impl Job {
 
     /// Whether both ask for the same, apart from counts and from being stopped.
     pub fn differs_only_in_counts(&self, other: &Self) -> bool {
+        // Most versions differ in a task, which is found without a copy of the groups.
+        if self.groups.iter().zip(&other.groups).any(|(own, theirs)| own.tasks != theirs.tasks) {
+            return false;
+        }
         let bare = |job: &Self| {
             let mut job = Self { stop: false, ..job.clone() };
             for group in job.groups.iter_mut() {

@@ -1,9 +1,11 @@
 //! `plan.json`: the launch plan, and the values that the agent resolved for it.
 
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::CgroupPaths;
-use crate::launch::LaunchPlan;
+use crate::launch::{LaunchPlan, LogPlan};
 
 pub const PLAN_FILE: &str = "plan.json";
 
@@ -26,4 +28,17 @@ pub struct Credentials {
     pub uid: u32,
     pub gid: u32,
     pub groups: Vec<u32>,
+}
+
+/// Reads only this part of the plan in a run directory, which is much faster than the whole.
+pub fn logs_of(run_dir: &Path) -> Option<LogPlan> {
+    #[derive(Deserialize)]
+    struct Plan {
+        launch: Launch,
+    }
+    #[derive(Deserialize)]
+    struct Launch {
+        logs: LogPlan,
+    }
+    Some(super::record::read::<Plan>(run_dir, PLAN_FILE).ok()??.launch.logs)
 }

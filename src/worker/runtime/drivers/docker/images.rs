@@ -13,8 +13,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::sync::OnceCell;
 
 use super::options::{DockerOptions, StorePlace};
-use crate::shim::plan::{PLAN_FILE, ShimPlan};
-use crate::shim::record;
+use crate::shim::plan::logs_of;
 use pannier_images::{Blobs, Credentials, Digest, Image, ImageError, ImageStore, Reference, Removed};
 use pannier_util::errors::OrLog as _;
 use pannier_util::task::TaskSet;
@@ -126,7 +125,7 @@ impl Images {
         let user = |run_dir: &Path| {
             let image = *read_digests(&run_dir.join(IMAGE_FILE)).first()?;
             // The logs are in `<allocation>/alloc/logs`.
-            let logs = record::read::<ShimPlan>(run_dir, PLAN_FILE).ok()??.launch.logs.dir;
+            let logs = logs_of(run_dir)?.dir;
             Some((image, logs.ancestors().nth(2)?.file_name()?.to_str()?.to_owned()))
         };
         let mut users = BTreeMap::<_, Vec<_>>::new();
