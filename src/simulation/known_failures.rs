@@ -79,10 +79,10 @@ fn site_keeps_bad_release(found: &Evidence<'_>) -> bool {
     found.failed_sites().is_some_and(|sites| sites.iter().any(|row| found.behaviour(row) == Some(Behaviour::CrashesOnLastMachine)))
 }
 
-/// An automatic revert that a fault has failed never goes on, and a corrected secret does not always repair a failed deployment.
+/// A failed deployment that is neither reverted nor a revert, such as one for a late node, does not go on when its cause has ended.
 fn failed_deployment_stays(found: &Evidence<'_>) -> bool {
     let Evidence { world, number, app, job, .. } = *found;
     let Some(failed) = failed_good_deployment(world, number, job).filter(|_| !app.has(Feature::Project)) else { return false };
-    let is_unattended = app.has(Feature::AutoRevert) || is_automatic(job);
-    (is_unattended && was_disturbed(world, failed)) || (!is_automatic(job) && world.has_ordered(number, &[JobAct::MistypeSecret]))
+    let has_had_fault = app.has(Feature::AutoRevert) && was_disturbed(world, failed);
+    !is_automatic(job) && (has_had_fault || world.has_ordered(number, &[JobAct::MistypeSecret]))
 }

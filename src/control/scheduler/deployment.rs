@@ -397,10 +397,14 @@ pub fn promotable(view: &dyn StateView, deployment: &Deployment, named: Option<&
     if groups.is_empty() { Err(PromotionError::NoCanaries) } else { Ok(groups) }
 }
 
+/// Whether a deployment of this version only updates nodes that have missed it. Its failure must not take all other nodes back.
+pub(crate) fn is_for_late_nodes(job: &Job) -> bool {
+    job.stable && job.job_type == JobType::System
+}
+
 /// A deployment that starts with this plan.
 pub fn started(job: &Job, mut groups: BTreeMap<Text, DeploymentGroup>, id: DeploymentId, now: Timestamp) -> Deployment {
-    // A node that has missed a release may wait in vain for a broken one. That must not take all other nodes back.
-    if job.stable && job.job_type == JobType::System {
+    if is_for_late_nodes(job) {
         for group in groups.values_mut() {
             group.auto_revert = false;
         }

@@ -180,6 +180,7 @@ pub fn failure(view: &dyn StateView, deployment: &Deployment, allocations: &[Arc
     let versions = view.job_versions(&deployment.job.key);
     let mut candidates = versions.iter().skip(1).take(if deployment.only_downloads() { usize::MAX } else { 1 });
     let follows_working = candidates.any(|job| works(job) && !job.stop);
-    let goes_back = follows_working && !allocations.iter().any(has_stopped);
+    let is_late = versions.first().is_some_and(|job| deployment::is_for_late_nodes(job));
+    let goes_back = follows_working && !is_late && !allocations.iter().any(has_stopped);
     Some(if goes_back { deployment::rollback(view, deployment, &why, works) } else { deployment::failure(view, deployment, &why) })
 }

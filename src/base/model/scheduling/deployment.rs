@@ -62,6 +62,11 @@ impl Deployment {
         self.groups.is_empty()
     }
 
+    /// Whether `deployment fail` has ended it. As in Nomad's API, only the fixed start of the description records that.
+    pub fn is_failed_by_user(&self) -> bool {
+        self.status_description.starts_with(description::FAILED_BY_USER)
+    }
+
     /// The description for users. It also names the groups that wait for downloads.
     pub fn description(&self) -> String {
         let downloading: Vec<&str> = self.groups.iter().filter(|(_, group)| group.downloading > 0).map(|(name, _)| &**name).collect();

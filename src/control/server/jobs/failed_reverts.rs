@@ -1,20 +1,39 @@
-//! Continues an automatic revert that has failed at instances which have recovered since. Nobody else would submit it again.
+//! Continues an automatic revert that has failed. Nobody else would submit it again.
+//!
+//! The stable version may no longer work, and each deployment of it could stop another instance that does. So a new deployment begins
+//! only while all reverted instances are healthy.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::Server;
 use crate::controller::{Controller, OnError, RoundError, changed};
-use pannier_model::{Allocation, Deployment, DeploymentStatus, Job};
-use pannier_state::{State, Table};
+use crate::evaluate::failed_allocations;
+use crate::{Server, ServerError, View, evaluation_of};
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::verdict::Verdict;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, EvalStatus, EvalTrigger, Job, JobType};
+use pannier_scheduler::budget::Judge;
+use pannier_scheduler::is_automatic_revert;
+use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
 
 const INTERVAL: Duration = Duration::from_secs(15);
 
 /// How long the instances have to run. It is longer than a usual observation, because their version has just failed.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
+
+/// The pause before each further deployment. Their number is limited, because each adds a version to the job's short history.
+const PAUSE_MINUTES: [u64; 5] = [1, 2, 4, 8, 16];
+
+const MAX_REPLACEMENT_PAUSE: Duration = Duration::from_secs(3600);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Repair {
+    Replace(Vec<AllocId>),
+    Redeploy,
+}
 
 pub(crate) struct FailedReverts {
     deployments: watch::Receiver<u64>,
@@ -33,16 +52,16 @@ impl Controller for FailedReverts {
         self.deployments.mark_unchanged();
         self.awaits_recovery = false;
         let state = server.store().load();
-        let mut recovered = Vec::new();
+        let mut repairs = Vec::new();
         for deployment in state.deployments() {
             let Some(job) = unfinished_revert(&state, deployment) else { continue };
             self.awaits_recovery = true;
-            if has_recovered(&state, job, deployment, Timestamp::now()) {
-                recovered.push(job);
+            if let Some(repair) = due_repair(&state, job, deployment, Timestamp::now()) {
+                repairs.push((job, repair));
             }
         }
-        for job in recovered {
-            let retried = Box::pin(server.redeploy(job, job.submitter.clone(), None)).await;
+        for (job, repair) in repairs {
+            let retried = Box::pin(execute(server, job, repair)).await;
             retried.map_err(|error| RoundError::new("a failed revert cannot continue yet", error))?;
         }
         Ok(())
@@ -57,13 +76,26 @@ impl Controller for FailedReverts {
     }
 }
 
-/// The job, if this deployment is its automatic revert, has failed with unhealthy instances, and has left some of another version.
+async fn execute(server: &Server, job: &Job, repair: Repair) -> Result<(), ServerError> {
+    match repair {
+        Repair::Redeploy => server.redeploy(job, job.submitter.clone(), None).await.map(drop),
+        Repair::Replace(failed) => {
+            let retry = DesiredTransition { force_reschedule: true, ..DesiredTransition::default() };
+            let transitions = failed.into_iter().map(|allocation| (allocation, retry)).collect();
+            let at = Timestamp::now();
+            let evaluations = vec![evaluation_of(job, EvalTrigger::AllocReschedule, at)];
+            server.propose(Command::SetDesiredTransitions { transitions, evaluations, at }).await.map(drop)
+        }
+    }
+}
+
+/// The job, if this deployment is its automatic revert, has failed by itself, and has left instances of another version.
 fn unfinished_revert<'a>(state: &'a State, deployment: &Deployment) -> Option<&'a Job> {
-    if deployment.status != DeploymentStatus::Failed || deployment.groups.values().all(|group| group.unhealthy == 0) {
+    if deployment.status != DeploymentStatus::Failed || deployment.is_failed_by_user() {
         return None;
     }
     let job: &Job = state.job(&deployment.job.key)?;
-    if job.stop || !pannier_scheduler::is_automatic_revert(job) || state.failed_deployment_of(job)?.id != deployment.id {
+    if job.stop || !is_automatic_revert(job) || state.failed_deployment_of(job)?.id != deployment.id {
         return None;
     }
     // Only a release changes a project, and a new version could repeat steps.
@@ -78,14 +110,129 @@ fn is_reverted(state: &State, job: &Job, allocation: &Allocation) -> bool {
     state.specification(&allocation.job).is_some_and(|version| version.same_specification(job))
 }
 
-/// Whether all reverted instances are healthy. One must have started since the deployment began, so no attempt merely repeats the last.
+fn due_repair(state: &State, job: &Job, deployment: &Deployment, now: Timestamp) -> Option<Repair> {
+    let failed = due_replacements(state, job, now);
+    if !failed.is_empty() {
+        return Some(Repair::Replace(failed));
+    }
+    let has_paused = now.waited_since(deployment.modify_time) >= next_pause(state, job)?;
+    (has_paused && has_recovered(state, job, deployment, now)).then_some(Repair::Redeploy)
+}
+
+/// The reverted instances that get another try. A system job has no `reschedule` block, so they could never recover otherwise.
+fn due_replacements(state: &State, job: &Job, now: Timestamp) -> Vec<AllocId> {
+    if job.job_type != JobType::System {
+        return Vec::new();
+    }
+    let pause = (now.since(job.submit_time) / 4).clamp(RECOVERY_TIME, MAX_REPLACEMENT_PAUSE);
+    failed_allocations(state, job)
+        .filter(|failed| is_reverted(state, job, failed) && !failed.desired_transition.force_reschedule)
+        .filter(|failed| now.waited_since(failed.modify_time) >= pause)
+        .map(|failed| failed.id)
+        .collect()
+}
+
+/// The pause before the next deployment. `None` if the attempts are used up.
+fn next_pause(state: &State, job: &Job) -> Option<Duration> {
+    let taken_back = state.job_versions(&job.key).into_iter().find(|version| !is_automatic_revert(version))?;
+    let retries = job.version.saturating_sub(taken_back.version + 1);
+    PAUSE_MINUTES.get(retries as usize).map(|minutes| Duration::from_secs(60 * minutes))
+}
+
+/// Whether the reverted instances are healthy, except for those that no deployment waits for.
 fn has_recovered(state: &State, job: &Job, deployment: &Deployment, now: Timestamp) -> bool {
+    let view = View(state);
+    let judge = Judge::new(&view, job, now);
     let mut has_new_start = false;
     for instance in state.allocations_of_job(&job.key).filter(|row| row.is_current() && is_reverted(state, job, row)) {
-        if !state.health_of(instance, now).is_healthy() || now.waited_since(instance.last_start()) < RECOVERY_TIME {
+        let health = state.health_of(instance, now);
+        let is_away = instance.client_status == AllocClientStatus::Unknown;
+        if is_away || health.verdict == Verdict::Stopped || judge.is_abandoned_canary(instance) {
+            continue;
+        }
+        if !health.is_healthy() || now.waited_since(instance.last_start()) < RECOVERY_TIME {
             return false;
         }
         has_new_start |= instance.last_start() > deployment.create_time;
     }
-    has_new_start
+    // If the version has found no place so far, the successor of the next instance may find none either.
+    has_new_start || state.evaluations_of_job(&job.key).all(|evaluation| evaluation.status != EvalStatus::Blocked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_model::actor::ActorKind;
+    use pannier_model::deployment::description;
+    use pannier_model::{DeploymentId, NodeId, Plan, fixtures};
+
+    const START: Timestamp = Timestamp(1);
+
+    /// A job whose only instance has the version before its automatic revert.
+    fn reverted(job_type: JobType) -> (State, Arc<Job>) {
+        let mut state = State::default();
+        state.add_node(1, START);
+        state.add_node(2, START);
+        let stable = fixtures::job("web", job_type, 1);
+        let bad = state.register(Job { priority: 7, ..stable.clone() }, START);
+        state.execute(fixtures::placing(&bad, NodeId(1), 0, 1, 1));
+        let job = state.register(Job { submitter: Some(Arc::new(ActorKind::AutoRevert.into())), ..stable }, START);
+        (state, job)
+    }
+
+    fn failed_deployment(job: &Job, why: &str) -> Deployment {
+        Deployment {
+            id: DeploymentId(7),
+            job: job.reference(),
+            job_create_index: job.create_index,
+            progress: None,
+            groups: Default::default(),
+            status: DeploymentStatus::Failed,
+            status_description: why.into(),
+            create_index: 0,
+            modify_index: 0,
+            create_time: START,
+            modify_time: START,
+        }
+    }
+
+    fn repair_after(state: &State, job: &Job, minutes: u64) -> Option<Repair> {
+        due_repair(state, job, &failed_deployment(job, description::NO_PROGRESS), START + Duration::from_secs(60 * minutes))
+    }
+
+    #[test]
+    fn a_revert_that_a_user_has_failed_stays_failed() {
+        for (why, goes_on) in [(description::NO_PROGRESS, true), (description::FAILED_BY_USER, false)] {
+            let (mut state, job) = reverted(JobType::Service);
+            let deployment = failed_deployment(&job, why);
+            state.execute(Plan { created_at: START, new_deployments: vec![deployment.clone()], ..Plan::default() });
+            assert_eq!(unfinished_revert(&state, &deployment).is_some(), goes_on, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_revert_is_repeated_after_growing_pauses_and_not_for_ever() {
+        let (mut state, mut job) = reverted(JobType::Service);
+        for minutes in PAUSE_MINUTES {
+            assert_eq!(repair_after(&state, &job, minutes - 1), None);
+            assert_eq!(repair_after(&state, &job, minutes), Some(Repair::Redeploy));
+            let key = job.key.clone();
+            let submitter = job.submitter.clone();
+            state.must(Command::RedeployJob { key, enforce_index: job.job_modify_index, evaluation: None, at: START, submitter });
+            job = Arc::clone(state.job(&job.key).unwrap());
+        }
+        assert_eq!(repair_after(&state, &job, 1_000), None);
+    }
+
+    #[test]
+    fn a_failed_instance_halts_the_revert_and_is_replaced_in_a_system_job() {
+        for job_type in [JobType::Service, JobType::System] {
+            let (mut state, job) = reverted(job_type);
+            state.execute(fixtures::placing(&job, NodeId(2), 0, 1, 2));
+            let failed = state.allocations_on_node(NodeId(2)).next().unwrap().id;
+            state.report(failed, AllocClientStatus::Failed, START);
+            assert_eq!(repair_after(&state, &job, 0), None);
+            assert_eq!(repair_after(&state, &job, 1), (job_type == JobType::System).then(|| Repair::Replace(vec![failed])));
+        }
+    }
 }

@@ -61,12 +61,13 @@ pub fn retriable(state: &State, job: &Job, now: Timestamp) -> Vec<AllocId> {
     failed.into_iter().filter(|failed| failed.last_start() < changed_at).map(|failed| failed.id).collect()
 }
 
-/// The status of the job's deployment, if that is an automatic revert. Nobody would submit it again after a failure.
+/// The status of the job's deployment, if that is an automatic revert which no user has ended. Nobody would submit it again.
 fn revert_status(state: &State, job: &Job) -> Option<DeploymentStatus> {
     if !pannier_scheduler::is_automatic_revert(job) {
         return None;
     }
-    state.latest_deployment(&job.key).filter(|deployment| deployment.job == job.reference()).map(|deployment| deployment.status)
+    let deployment = state.latest_deployment(&job.key)?;
+    (deployment.job == job.reference() && !deployment.is_failed_by_user()).then_some(deployment.status)
 }
 
 /// Whether the settings have changed since the job's latest deployment began. Its instances may have recovered by themselves since.
