@@ -60,6 +60,8 @@ pub struct RestartOptions {
     pub asks: bool,
     /// All instances restart at once, despite failures, holds, stages and windows.
     pub is_forced: bool,
+    /// The groups restart one after the other, in the order of `groups`. See also [`Restart::is_unobserved`].
+    pub in_order: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,10 +87,10 @@ pub struct RestartedInstance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     Waiting,
-    /// `start` is the latest start or restart of a task before the order, by the node's clock.
+    /// `start` is a checksum of the tasks' starts before the order.
     Ordered {
         at: Timestamp,
-        start: Option<Timestamp>,
+        start: Option<i64>,
     },
     /// The instance or its replacement is healthy.
     Done,
@@ -150,6 +152,12 @@ impl Restart {
             create_index: 0,
             modify_index: 0,
         }
+    }
+
+    /// Whether the group's instance restarts as a container does in Docker: nothing delays it, and it is done when it has started.
+    /// That applies to a restart in order, if it has no other instance of the group.
+    pub fn is_unobserved(&self, group: &Text) -> bool {
+        self.options.in_order && self.instances.iter().filter(|instance| instance.slot.group == *group).count() == 1
     }
 
     pub fn is_running(&self) -> bool {

@@ -23,7 +23,7 @@ impl Object for Restart {
         use pannier_model::{AllocId, NodeId};
         use pannier_util::clock::Timestamp;
         let slot = Slot { group: "g".into(), index: 2, node: Some(NodeId(3)) };
-        let phase = Phase::Ordered { at: Timestamp(4), start: Some(Timestamp(5)) };
+        let phase = Phase::Ordered { at: Timestamp(4), start: Some(5) };
         Self {
             instances: vec![RestartedInstance { alloc: AllocId(1), slot, phase }],
             wait: Some(Wait::Failure { alloc: AllocId(1), failure: Failure::NotReplaced }),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::requested::current_group;
 use super::schedule::Schedule;
 use crate::View;
 use crate::gate::{group_of, members_of};
@@ -98,7 +99,7 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
 
 /// The instances in the order in which they restart.
 fn members<'a>(Situation { state, job, permits, now }: Situation<'a>, restart: &Restart, queue: &Queue) -> Vec<Member<'a>> {
-    let groups = &restart.options.groups;
+    let groups = current_group(restart).map_or(restart.options.groups.as_slice(), std::slice::from_ref);
     let mut members = Vec::new();
     let view = View(state);
     let judge = Judge::new(&view, job, now);

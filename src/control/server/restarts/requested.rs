@@ -8,7 +8,7 @@ use super::admission::{Queue, Situation, admit};
 use crate::View;
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions, RestartStatus, RestartedInstance, Slot, Wait};
 use pannier_model::verdict::{Failure, Observation, Verdict};
-use pannier_model::{AllocClientStatus, AllocId, Allocation, EvalStatus, Job, TaskRunState, Text, event_kind};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, EvalStatus, Job, TaskRunState, TaskState, Text, event_kind};
 use pannier_scheduler::budget::Judge;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -47,11 +47,14 @@ pub(super) fn start(state: &State, job: &Job, options: &RestartOptions, now: Tim
     let judge = Judge::new(&view, job, now);
     let candidates = state.allocations_of_job(&job.key).filter(|allocation| !judge.is_abandoned_canary(allocation));
     let chosen = candidates.filter(|allocation| is_chosen(state, job, options, allocation));
-    let instances: Vec<_> = chosen
+    let mut instances: Vec<_> = chosen
         .map(|allocation| RestartedInstance { alloc: allocation.id, slot: Slot::of(job, allocation), phase: Phase::Waiting })
         .collect();
     if instances.is_empty() || job.stop {
         return Err(Refusal::NothingRuns(id));
+    }
+    if options.in_order {
+        instances.sort_by_key(|instance| options.groups.iter().position(|group| *group == instance.slot.group));
     }
     Ok(Restart { options: options.clone(), instances, ..Restart::new(job.key.clone(), Cause::Request, now) })
 }
@@ -92,12 +95,18 @@ fn is_wanted(state: &State, job: &Job, slot: &Slot) -> bool {
 
 pub fn step(situation: Situation<'_>, restart: &Restart) -> Step {
     let mut step = Step { restart: Restart { wait: None, ..restart.clone() }, orders: Vec::new(), next: None };
-    step.follow_orders(situation);
+    step.follow_orders(situation, restart);
+    let group = current_group(&step.restart).cloned();
+    if group.as_ref() != current_group(restart) {
+        // Each group passes the stages by itself.
+        step.restart.approved_stage = 0;
+    }
     let has_batch = |restart: &Restart| ordered(restart).next().is_some();
     if has_batch(&step.restart) {
         return step;
     }
     let waiting = step.restart.instances.iter().filter(|instance| instance.phase == Phase::Waiting);
+    let waiting = waiting.filter(|instance| group.as_ref().is_none_or(|group| *group == instance.slot.group));
     let waiting: BTreeSet<AllocId> = waiting.map(|instance| instance.alloc).collect();
     if waiting.is_empty() {
         step.restart.status = RestartStatus::Complete;
@@ -110,13 +119,19 @@ pub fn step(situation: Situation<'_>, restart: &Restart) -> Step {
     step
 }
 
+/// The group whose turn it is, if the groups restart in order.
+pub fn current_group(restart: &Restart) -> Option<&Text> {
+    let first_open = restart.instances.iter().find(|instance| matches!(instance.phase, Phase::Waiting | Phase::Ordered { .. }))?;
+    restart.options.in_order.then_some(&first_open.slot.group)
+}
+
 /// The instances of the current batch.
 pub fn ordered(restart: &Restart) -> impl Iterator<Item = AllocId> {
     restart.instances.iter().filter(|instance| matches!(instance.phase, Phase::Ordered { .. })).map(|instance| instance.alloc)
 }
 
 impl Step {
-    fn follow_orders(&mut self, situation: Situation<'_>) {
+    fn follow_orders(&mut self, situation: Situation<'_>, before: &Restart) {
         let Situation { state, job, now, .. } = situation;
         let view = View(state);
         let judge = Judge::new(&view, job, now);
@@ -134,7 +149,8 @@ impl Step {
                 }
                 Phase::Waiting if own.is_none_or(|own| !is_due(job, options, own)) => Progress::Ended(Phase::Skipped),
                 Phase::Ordered { at, start } => {
-                    Order { situation, options, instance, at, start }.progress(newest.get(&instance.slot).copied())
+                    let is_unobserved = before.is_unobserved(&instance.slot.group);
+                    Order { situation, options, instance, at, start, is_unobserved }.progress(newest.get(&instance.slot).copied())
                 }
                 _ => continue,
             };
@@ -165,7 +181,8 @@ impl Step {
 
     fn start_batch(&mut self, situation: Situation<'_>, waiting: BTreeSet<AllocId>) {
         let restart = &mut self.restart;
-        let granted = if restart.options.is_forced {
+        let is_unobserved = current_group(restart).is_some_and(|group| restart.is_unobserved(group));
+        let granted = if restart.options.is_forced || is_unobserved {
             waiting
         } else {
             let batch_size = Some(restart.options.batch_size.of(restart.instances.len()));
@@ -177,18 +194,28 @@ impl Step {
             admission.granted.into_iter().collect()
         };
         for instance in restart.instances.iter_mut().filter(|instance| granted.contains(&instance.alloc)) {
-            let start = situation.state.allocation(instance.alloc).and_then(|allocation| last_attempt(allocation));
+            let start = situation.state.allocation(instance.alloc).and_then(|allocation| checksum_of_starts(allocation));
             instance.phase = Phase::Ordered { at: situation.now, start };
         }
         self.orders.extend(granted);
     }
 }
 
-/// A time that changes when a task starts, or begins a restart.
-fn last_attempt(allocation: &Allocation) -> Option<Timestamp> {
-    let events = allocation.task_states.values().flat_map(|task| &task.events);
+/// A number that changes when a task starts, or begins a restart. The latest of these times may stay the same after the node's clock was
+/// set back, and the order would be repeated without end.
+fn checksum_of_starts(allocation: &Allocation) -> Option<i64> {
+    let events = allocation.task_states.values().flat_map(TaskState::events_of_run);
     let signals = events.filter(|event| *event.kind == *event_kind::RESTART_SIGNALED).map(|event| event.time);
-    allocation.task_states.values().filter_map(|task| task.started_at.max(task.last_restart)).chain(signals).max()
+    let starts = allocation.task_states.values().flat_map(|task| [task.started_at, task.last_restart]).flatten();
+    starts.chain(signals).map(|time| time.0).reduce(i64::wrapping_add)
+}
+
+/// Whether each task has started since its latest signal to restart. It may have ended again.
+fn has_started_again(allocation: &Allocation) -> bool {
+    allocation.task_states.values().filter(|task| task.started_at.is_some() || task.restarts > 0).all(|task| {
+        let latest = task.events.iter().rfind(|event| matches!(&*event.kind, event_kind::STARTED | event_kind::RESTART_SIGNALED));
+        latest.map_or(task.state == TaskRunState::Running, |event| *event.kind == *event_kind::STARTED)
+    })
 }
 
 /// An instance whose turn has come.
@@ -197,7 +224,8 @@ struct Order<'a> {
     options: &'a RestartOptions,
     instance: &'a RestartedInstance,
     at: Timestamp,
-    start: Option<Timestamp>,
+    start: Option<i64>,
+    is_unobserved: bool,
 }
 
 impl Order<'_> {
@@ -219,7 +247,10 @@ impl Order<'_> {
         if transition.migrate || transition.force_reschedule {
             return self.await_replacement(Some(own));
         }
-        let has_begun = !self.options.reschedules && last_attempt(own) != self.start;
+        let has_begun = !self.options.reschedules && checksum_of_starts(own) != self.start;
+        if has_begun && self.is_unobserved && has_started_again(own) {
+            return Progress::Ended(Phase::Done);
+        }
         if has_begun || !is_due(job, self.options, own) || (state.is_suspect(own) && !own.is_terminal()) {
             return self.judge(own);
         }

@@ -9,7 +9,7 @@ use super::*;
 use pannier_model::fleet::{Hold, Stage, Staging};
 use pannier_model::policy::UpdateStrategy;
 use pannier_model::verdict::Failure;
-use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, Plan, TaskRunState, TaskState, fixtures};
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, Plan, TaskGroup, TaskRunState, TaskState, fixtures};
 use pannier_scheduler::budget::Permits;
 use pannier_state::Command;
 
@@ -44,17 +44,33 @@ impl Service {
     /// The instance's task has started at this second.
     fn report(&mut self, instance: usize, client_status: AllocClientStatus, second: i64) {
         let task = TaskState { state: TaskRunState::Running, started_at: Some(at(second)), ..TaskState::default() };
+        self.report_tasks(instance, client_status, second, vec![("main".into(), task)]);
+    }
+
+    fn report_tasks(&mut self, instance: usize, client_status: AllocClientStatus, second: i64, tasks: Vec<(Text, TaskState)>) {
         let update = AllocationUpdate {
             id: self.instances[instance],
             client_status,
             client_description: "".into(),
-            task_states: [("main".into(), task)].into_iter().collect(),
+            task_states: tasks.into_iter().collect(),
             health: None,
             at: at(second),
             endpoints: Default::default(),
             outputs: Default::default(),
         };
         self.state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: at(second) });
+    }
+
+    /// Adds a group with one running instance on a fourth node.
+    fn add_group(&mut self, name: &str) {
+        let mut job = Job::clone(&self.job);
+        let group = TaskGroup { name: name.into(), count: 1, ..job.groups[0].clone() };
+        job.groups.insert(0, group);
+        self.job = self.state.register(job, at(1));
+        self.state.add_node(4, at(1));
+        self.state.execute(fixtures::placing(&self.job, NodeId(4), 0, 1, 4));
+        self.instances.extend(self.state.allocations_on_node(NodeId(4)).map(|allocation| allocation.id));
+        self.report(3, AllocClientStatus::Running, 2);
     }
 
     fn hold(&mut self, node: u128) {
@@ -76,7 +92,7 @@ impl Service {
     }
 
     fn numbers(&self, allocations: &[AllocId]) -> Vec<usize> {
-        (0..3).filter(|instance| allocations.contains(&self.instances[*instance])).collect()
+        (0..self.instances.len()).filter(|instance| allocations.contains(&self.instances[*instance])).collect()
     }
 
     /// Returns the instances that get an order. One step ends a batch, and another one starts the next.
@@ -119,6 +135,32 @@ fn an_overdue_order_is_repeated_until_its_node_takes_it() {
     assert_eq!(service.restart().wait, Some(Wait::Failure { alloc: service.instances[0], failure: Failure::Overdue }));
     service.report(0, AllocClientStatus::Running, 5_001);
     assert_eq!(service.orders(5_011), [1]);
+}
+
+#[test]
+fn an_order_is_not_repeated_after_the_clock_of_its_node_was_set_back() {
+    let task = |state, second| TaskState { state, started_at: Some(at(second)), ..TaskState::default() };
+    let tasks = |second| vec![(Text::from("init"), task(TaskRunState::Dead, 9_000)), ("main".into(), task(TaskRunState::Running, second))];
+    let mut service = Service::new(1, None);
+    service.report_tasks(0, AllocClientStatus::Running, 2, tasks(2));
+    service.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(service.orders(100), [0]);
+    service.report_tasks(0, AllocClientStatus::Running, 101, tasks(101));
+    assert_eq!(service.orders(120), [1]);
+}
+
+#[test]
+fn groups_restart_in_the_given_order_and_only_replicas_are_observed() {
+    let mut service = Service::new(1, None);
+    service.add_group("zookeeper");
+    let groups = vec!["zookeeper".into(), "web".into()];
+    service.ask(&RestartAction::Start(RestartOptions { groups, in_order: true, ..RestartOptions::default() }));
+    assert_eq!(service.orders(100), [3]);
+    service.report(3, AllocClientStatus::Running, 101);
+    assert_eq!(service.orders(101), [0]);
+    service.report(0, AllocClientStatus::Running, 102);
+    assert_eq!(service.orders(102), NONE);
+    assert_eq!(service.orders(112), [1]);
 }
 
 #[test]

@@ -62,6 +62,9 @@ fn options_of(request: JobRestartRequest) -> Result<RestartOptions, ApiError> {
     if selections.into_iter().filter(|is_set| *is_set).count() > 1 {
         return Err(ApiError::bad_request("give only one of Tasks, AllTasks and Reschedule"));
     }
+    if request.in_order && request.groups.is_empty() {
+        return Err(ApiError::bad_request("InOrder needs Groups"));
+    }
     let batch_size = match (request.batch_size, request.batch_percent) {
         (count, 0) => BatchSize::Count(count.max(1)),
         (0, percent @ 1..=100) => BatchSize::Percent(percent),
@@ -78,6 +81,7 @@ fn options_of(request: JobRestartRequest) -> Result<RestartOptions, ApiError> {
         batch_wait: Duration::from_nanos(batch_wait),
         asks: request.confirm_batches,
         is_forced: request.force,
+        in_order: request.in_order,
     })
 }
 
@@ -144,6 +148,7 @@ mod tests {
             json!({"BatchSize": 2, "BatchPercent": 50}),
             json!({"BatchPercent": 101}),
             json!({"BatchWait": -1}),
+            json!({"InOrder": true}),
         ] {
             assert!(parse(&body).is_err(), "{body}");
         }

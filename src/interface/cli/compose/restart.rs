@@ -8,16 +8,16 @@ use serde_json::Value;
 
 use super::control::{Selected, Selection};
 use super::deployed::{DeployedProject, container_name, is_running, items, name_of};
-use super::service_state::is_stopped;
+use super::service_state::{is_paused, is_stopped};
 use super::{containers, schedules};
 use crate::exit::{Exit, Outcome};
 use crate::jobs::restart::fallback::{is_serving_replica, until_healthy};
 use crate::jobs::restart::monitor::{Ending, InterruptNote, Monitor};
 use crate::output::{note, print};
-use pannier_client::Client;
+use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
-use pannier_wire::types::restart::{JobRestartRequest, RestartedInstance};
+use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartedInstance};
 use pannier_wire::types::status::RestartPhase;
 
 /// Restart containers; `up` applies changes of the file
@@ -90,6 +90,9 @@ fn dependents(file: &Project, project: &DeployedProject, services: &[String]) ->
 async fn in_order(client: &Client, project: &DeployedProject, rows: &[AllocationListStub], timeout: Option<u32>) -> anyhow::Result<()> {
     let mut services = project.start_order().concat();
     services.retain(|service| rows.iter().any(|row| row.task_group == *service));
+    if services.len() > 1 && timeout.is_none() && Box::pin(restart_services(client, &services, rows)).await? {
+        return Ok(());
+    }
     for (position, service) in services.iter().enumerate() {
         // An error drops the note, too.
         let interrupt_note = not_restarted(&services[position + 1..]).map(InterruptNote::new);
@@ -134,24 +137,54 @@ async fn are_all_replicas(client: &Client, project: &DeployedProject, service: &
     Ok(live.all(|replica| rows.iter().any(|row| row.id == replica.id)))
 }
 
+/// Has the leader restart all services, so that it goes on without this command. Returns `false` if the leader cannot do that.
+async fn restart_services(client: &Client, services: &[String], rows: &[AllocationListStub]) -> anyhow::Result<bool> {
+    let Some(first) = rows.first() else { return Ok(false) };
+    // The leader starts no stopped container: a user may have stopped it after the request.
+    if !rows.iter().all(|row| row.job_id == first.job_id && is_running(row) && !is_paused(row)) {
+        return Ok(false);
+    }
+    let request = JobRestartRequest { groups: services.to_vec(), in_order: true, ..JobRestartRequest::default() };
+    let restart = match client.restart_job(&first.job_id, &request).await {
+        Ok(Some(restart)) => restart,
+        // Single containers can also restart beside another restart of the job.
+        Ok(None) | Err(ClientError::Status { code: 409, .. }) => return Ok(false),
+        Err(error) => return Err(error.into()),
+    };
+    follow(client, restart, services).await?;
+    Ok(true)
+}
+
 /// Has the leader restart the running containers of a service. Returns `false` if the servers are too old for that.
 async fn restart_replicas(client: &Client, job: &str, service: &str) -> anyhow::Result<bool> {
     let request = JobRestartRequest { groups: vec![service.to_owned()], ..JobRestartRequest::default() };
     let Some(restart) = client.restart_job(job, &request).await? else { return Ok(false) };
+    follow(client, restart, &request.groups).await?;
+    Ok(true)
+}
+
+/// Prints the containers of these services as the leader restarts them.
+async fn follow(client: &Client, restart: JobRestart, services: &[String]) -> anyhow::Result<()> {
     let interrupt_note = InterruptNote::of(&restart);
     let mut monitor = Monitor::new(client, restart);
     // The restart may have joined one of other services.
     let line = |instance: &RestartedInstance, _is_replaced: bool| {
-        (instance.task_group == service).then(|| format!("Restarted {service}-{}", instance.index + 1))
+        services.contains(&instance.task_group).then(|| format!("Restarted {}-{}", instance.task_group, instance.index + 1))
     };
     let ending = monitor.follow(line).await;
     interrupt_note.discard();
     // The command also ends at a long wait, because the next service may depend on this one.
     if ending? != Ending::Complete || monitor.restart.count(&RestartPhase::Failed) > 0 {
         let problem = monitor.explain().await;
-        bail!("{service} was not restarted completely, and no further service is restarted. {problem}");
+        if let [service] = services {
+            bail!("{service} was not restarted completely, and no further service is restarted. {problem}");
+        }
+        let mut instances = monitor.restart.instances.iter();
+        let unfinished = instances.find(|instance| !matches!(instance.phase, RestartPhase::Done | RestartPhase::Skipped));
+        let name = unfinished.map_or(&monitor.restart.job_id, |instance| &instance.task_group);
+        bail!("{name} was not restarted completely. {problem}");
     }
-    Ok(true)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -31,6 +31,8 @@ pub struct JobRestartRequest {
     pub confirm_batches: bool,
     /// All instances restart at once, despite failures, holds, stages and windows.
     pub force: bool,
+    /// The groups restart in the order of `Groups`. A group's only instance ignores holds, stages and windows, and only has to start.
+    pub in_order: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
