@@ -26,7 +26,7 @@ use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_copy::CopyKey;
 use pannier_model::volume_move::PassRequest;
-use pannier_model::{AllocClientStatus, AllocId, JobKey, NodeId, Text};
+use pannier_model::{AllocClientStatus, AllocId, JobKey, NodeId, TaskState, TaskStates, Text};
 use pannier_node::Control;
 use pannier_node::files::{AllocFiles, FilesError};
 use pannier_node::log_reader::{self, LogOrigin, LogReader, LogStream};
@@ -83,6 +83,11 @@ impl NodeApi for LocalNode {
         let views = self.0.allocations().into_iter().filter(|view| view.client_status == AllocClientStatus::Running);
         let rows = views.map(|view| view.assignment).filter(|row| row.allocation.job.key == *job && !row.allocation.is_server_terminal());
         rows.map(|row| Instance { alloc: row.allocation.id, group: row.allocation.group.clone(), job: row.job }).collect()
+    }
+
+    fn suspended(&self) -> Vec<(AllocId, TaskStates)> {
+        let views = self.0.allocations().into_iter().filter(|view| view.task_states.values().any(TaskState::is_suspended));
+        views.map(|view| (view.assignment.allocation.id, view.task_states.into_iter().collect())).collect()
     }
 
     fn images(&self) -> Option<Arc<dyn NodeImages>> {

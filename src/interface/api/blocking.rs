@@ -4,8 +4,8 @@ use futures_util::future::select_all;
 use tokio::sync::watch;
 use tokio::time::{Duration, Instant};
 
-use super::ApiError;
 use super::call::{Call, View};
+use super::{ApiError, suspensions};
 use pannier_state::{State, Table};
 use pannier_util::random::random_u128;
 
@@ -19,6 +19,7 @@ impl Call {
         if !stale {
             self.api.server.read_barrier(consistent).await?;
         }
+        let shown = |state| self.visible(if stale { suspensions::with_unreported(&self.api, state) } else { state });
         let store = self.api.server.store();
         // Subscribed before the state is read, so no change in between is missed.
         let mut changed: Vec<_> = tables.iter().map(|table| store.watch_table(*table)).collect();
@@ -32,7 +33,7 @@ impl Call {
             let state = store.load();
             let index = index_of(&state).max(1);
             if seen == 0 || index > seen {
-                return Ok(View { state: self.visible(state), index });
+                return Ok(View { state: shown(state), index });
             }
             tokio::select! {
                 () = any_changed(&mut changed) => {}
@@ -43,9 +44,9 @@ impl Call {
                         self.api.server.read_barrier(consistent).await?;
                     }
                     let state = store.load();
-                    return Ok(View { index: index_of(&state).max(1), state: self.visible(state) });
+                    return Ok(View { index: index_of(&state).max(1), state: shown(state) });
                 }
-                () = self.api.stopped() => return Ok(View { state: self.visible(state), index }),
+                () = self.api.stopped() => return Ok(View { state: shown(state), index }),
             }
         }
     }

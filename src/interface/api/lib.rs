@@ -56,6 +56,7 @@ mod services;
 mod sorting;
 mod sources;
 mod status;
+mod suspensions;
 mod target;
 mod unsupported;
 mod variables;

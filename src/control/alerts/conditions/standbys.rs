@@ -3,8 +3,10 @@
 use super::Conditions;
 use super::volume_copies::about;
 use super::volumes::whole_seconds;
+use pannier_model::VolumeId;
 use pannier_model::condition::{Condition, ConditionKind};
 use pannier_model::standby::{Failover, LOSS_SHOWN, Loss};
+use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_state::State;
 use pannier_state::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
@@ -13,16 +15,22 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
     for volume in state.volumes().filter(|volume| !volume.is_deleted()) {
         let Some(standby) = &volume.standby else { continue };
         let status = format!("pannier volume status{} {}", namespace_flag(&volume.namespace), volume.name);
-        if let Some(problem) = standby.problem.as_ref().filter(|_| standby.set == volume.id) {
+        if let Some(problem) = &standby.problem
+            && standby.set == volume.id
+        {
             let title = if standby.policy.copies == 0 { "has no snapshots" } else { "is not protected by a standby" };
             found.add(about(state, volume, ConditionKind::StandbyFailing, title, problem, std::slice::from_ref(&status)));
         }
-        let (mut causes, mut commands, mut since) = (Vec::new(), vec![status], None);
+        let mut causes = Vec::new();
+        let mut commands = vec![status];
+        let mut since = None;
         for Failover { from, from_name, from_copy, at, loss } in standby.failovers.iter().rev() {
             let left = state.copies_of_volume(volume.id).find(|listed| (listed.list.node, listed.copy.number) == (*from, *from_copy));
-            let is_shown = now.waited_since(*at) < LOSS_SHOWN && !left.is_some_and(|left| left.is_discarded());
             let Some(loss) = loss else { continue };
-            if !is_shown {
+            let is_discarded = left.is_some_and(|left| left.is_discarded());
+            // A backup does not say which copies were discarded. After a restore, only a copy that a node still keeps is worth an alert.
+            let is_outdated = is_restored_since(state, volume.id, *at) && left.is_none_or(|left| left.copy.retired_at.is_some());
+            if is_discarded || is_outdated || now.waited_since(*at) >= LOSS_SHOWN {
                 continue;
             }
             let place = left.map(|left| format!(", in {}", left.copy.path)).unwrap_or_default();
@@ -42,6 +50,12 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
             found.add(Condition { since, ..about(state, volume, ConditionKind::VolumeFailedOver, "has failed over", &cause, &commands) });
         }
     }
+}
+
+/// Whether the volume, or the whole cluster, has come back from a backup after this time.
+fn is_restored_since(state: &State, volume: VolumeId, time: Timestamp) -> bool {
+    let subjects = [BackupSubject::Cluster, BackupSubject::Volume(volume)];
+    subjects.iter().filter_map(|subject| state.object::<Backups>(subject)?.restored_at).any(|restored_at| restored_at > time)
 }
 
 fn end_of(loss: &Loss) -> String {

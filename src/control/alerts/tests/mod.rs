@@ -7,6 +7,7 @@ mod maintenance;
 mod projects;
 mod recipients;
 mod replacements;
+mod standbys;
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_copy::CopyKey;
 use pannier_model::volume_move::PassRequest;
-use pannier_model::{AllocId, Job, JobKey, NodeId, Text};
+use pannier_model::{AllocId, Job, JobKey, NodeId, TaskStates, Text};
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
 use pannier_wire::types::allocation::AllocationControlRequest;
@@ -51,6 +51,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// The instances of a job that run on this node.
     fn running(&self, _job: &JobKey) -> Vec<Instance> {
+        Vec::new()
+    }
+
+    /// The allocations that have a suspended task, with the states of all their tasks.
+    fn suspended(&self) -> Vec<(AllocId, TaskStates)> {
         Vec::new()
     }
 

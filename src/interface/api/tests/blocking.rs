@@ -95,3 +95,18 @@ async fn without_a_leader_only_stale_reads_are_answered() {
     assert_eq!(world.get("/v1/status/leader").await.status.as_u16(), 503);
     assert_eq!(world.get("/v1/agent/health?type=server").await.status.as_u16(), 500);
 }
+
+#[tokio::test]
+async fn without_a_leader_a_suspended_task_of_the_own_node_is_not_shown_as_running() {
+    let mut world = World::new();
+    world.node(1);
+    let job = world.service("db");
+    world.place(&job, 1, 1, 1 << 64);
+    let id = world.context.server.store().load().allocations().next().unwrap().id;
+    world.report_running(id);
+    world.suspend(id);
+    *world.server.leader.lock().unwrap() = false;
+    assert_eq!(world.get("/v1/job/db/allocations?stale").await.json()[0]["Condition"], "suspended");
+    let jobs = world.get("/v1/jobs?stale").await.text;
+    assert!(jobs.contains("it is suspended"), "{jobs}");
+}

@@ -46,7 +46,7 @@ impl World {
             remote_nodes: Arc::default(),
             server: Arc::clone(&server) as Arc<dyn ServerHandle>,
             cluster: Arc::clone(&server) as Arc<dyn ClusterHandle>,
-            nodes: Arc::new(FakeNodes),
+            nodes: Arc::new(FakeNodes::default()),
             agent: Arc::new(FakeAgent { oidc_issuer: None }),
             providers: Arc::default(),
             credential_limit: Arc::default(),
@@ -95,6 +95,11 @@ impl World {
             outputs: Default::default(),
         };
         self.apply(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(1) });
+    }
+
+    /// Suspends an instance on this agent's node, without a report.
+    pub fn suspend(&mut self, id: AllocId) {
+        self.context.nodes = Arc::new(FakeNodes { suspended: vec![id] });
     }
 
     /// Places `count` instances of the job on node `id`.

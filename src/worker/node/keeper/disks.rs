@@ -44,7 +44,9 @@ async fn probe(keeper: Arc<Keeper>, key: CopyKey) {
     loop {
         keeper.change_renewal(key, |renewal| renewal.begin_probe(lease::now()));
         let outcome = keeper.host.probe_image(keeper.store.image(key.0)).await;
-        if let Some(error) = outcome.as_ref().err().filter(|_| !has_failed) {
+        if let Err(error) = &outcome
+            && !has_failed
+        {
             tracing::warn!(volume = %key.0, %error, "a volume takes no writes, so its lease is not renewed");
         }
         has_failed = outcome.is_err();

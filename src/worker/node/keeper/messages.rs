@@ -198,7 +198,10 @@ impl OwnVolume {
     }
 
     pub(super) fn set(&self) -> Option<VolumeId> {
-        self.row.standby.as_ref().filter(|_| !self.row.is_deleted()).map(|standby| standby.set)
+        if self.row.is_deleted() {
+            return None;
+        }
+        self.row.standby.as_ref().map(|standby| standby.set)
     }
 
     pub(crate) fn has_standbys(&self) -> bool {

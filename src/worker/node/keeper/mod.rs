@@ -253,7 +253,9 @@ impl State {
             }
         }
         if orders.is_leaving != self.orders.is_leaving {
-            self.pulls.values_mut().for_each(|pulls| pulls.restart(now));
+            for pulls in self.pulls.values_mut() {
+                pulls.restart(now);
+            }
         }
         self.orders = Arc::new(orders);
     }

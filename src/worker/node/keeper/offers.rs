@@ -98,7 +98,10 @@ impl Pulls {
 
 /// Whether a shutdown should wait for a standby of the set.
 pub(super) fn is_awaited(state: &State, set: VolumeId, now: Duration) -> bool {
-    let Some(pulls) = state.pulls.get(&set).filter(|_| state.orders.is_leaving) else { return false };
+    if !state.orders.is_leaving {
+        return false;
+    }
+    let Some(pulls) = state.pulls.get(&set) else { return false };
     let renewals = state.orders.members(set).filter_map(|volume| state.renewals.get(&volume.key()));
     renewals.flat_map(Renewal::with_possible_copy).any(|standby| pulls.awaits(standby, now))
 }
@@ -161,7 +164,9 @@ async fn make_snapshots(
         Ok((sources, unchanged))
     });
     let (sources, unchanged) = preparing.await?;
-    if let Some(snapshots) = unchanged.filter(|_| !admitted.needs_new) {
+    if let Some(snapshots) = unchanged
+        && !admitted.needs_new
+    {
         return Ok(snapshots);
     }
     let taking = in_turn(turn, move || sources.iter().map(Source::take).collect::<Result<Vec<_>, _>>());
@@ -223,7 +228,10 @@ pub(super) async fn data(keeper: &Arc<Keeper>, standby: NodeId, snapshot: Snapsh
 pub(super) async fn release_space(keeper: &Keeper, key: CopyKey) -> Result<(), StandbyError> {
     let orders = keeper.orders();
     let Some(volume) = orders.volume(key) else { return Ok(()) };
-    let Some(set) = volume.set().filter(|_| !absent_standbys(keeper, volume).is_empty()) else { return Ok(()) };
+    let Some(set) = volume.set() else { return Ok(()) };
+    if absent_standbys(keeper, volume).is_empty() {
+        return Ok(());
+    }
     let turn = Arc::new(take_turn(keeper, set).await?);
     let absent = absent_standbys(keeper, volume);
     let image = keeper.store.image(key.0);

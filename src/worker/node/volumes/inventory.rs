@@ -108,7 +108,8 @@ fn forget_external(context: &Context, work: &VolumeWork, orders: &CopyWork) {
 
 /// Returns the last error. One order that fails does not keep the others from being carried out.
 fn follow(context: &Context, work: &VolumeWork, id: VolumeId) -> Result<(), Box<dyn Error>> {
-    let (store, records) = (&context.store, &context.shared.volumes.records);
+    let store = &context.store;
+    let records = &context.shared.volumes.records;
     if store.check_disk().is_err() {
         return Ok(());
     }
@@ -151,7 +152,8 @@ fn stored_copies(context: &Context, work: &VolumeWork, volume: VolumeId) -> Vec<
 
 /// `listed` is the last report. It stands for the copies on a disk that is missing, and for those of the `skipped` volumes.
 fn list(context: &Context, work: &VolumeWork, listed: &[VolumeCopy], skipped: &BTreeSet<VolumeId>) -> Vec<VolumeCopy> {
-    let (store, records) = (&context.store, &context.shared.volumes.records);
+    let store = &context.store;
+    let records = &context.shared.volumes.records;
     let readable = store.volumes().into_iter().filter(|id| !skipped.contains(id));
     let mut copies: Vec<_> = readable.flat_map(|id| stored_copies(context, work, id)).collect();
     // An unused copy that is registered belongs to that other volume.

@@ -55,9 +55,9 @@ pub struct CopyStatus {
     /// The primary has just asked this standby for the leases of all volumes, so its disk works, with or without its agent.
     #[serde(default)]
     pub is_primary_asking: bool,
-    /// The copies keep passing through the servers, because the primary's TCP port does not answer.
+    /// The primary's TCP port, if the copies keep passing through the servers because it does not answer.
     #[serde(default)]
-    pub is_relayed: bool,
+    pub blocked_port: Option<u16>,
 }
 
 /// Why a standby could not run tasks on its copy.

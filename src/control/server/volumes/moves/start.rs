@@ -12,18 +12,34 @@ use pannier_model::plan::{PlacementMetrics, Plan, Stop};
 use pannier_model::standby::btrfs_problem;
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
 use pannier_model::volume_move::{MovePhase, MoveProgress, MovedVolume, VolumeMove};
-use pannier_model::{AllocClientStatus, AllocDesiredStatus, EvalTrigger, Job, JobKey, JobStatus, Node, NodeId, NodeStatus};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, EvalTrigger, Job, JobKey, JobStatus, Node, NodeId, NodeStatus, Text};
 use pannier_scheduler::{MISSING_VOLUMES, Scheduler, dry_run, node_for_volume};
 use pannier_state::command::Request;
 use pannier_state::objects::Write;
-use pannier_state::{Command, State};
+use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 
 /// How many nodes are tried if the request names none. Each one takes a run of the scheduler.
 const MAX_CANDIDATES: usize = 32;
 
-const SUSPECT: &str = "the node is suspect, because its heartbeats are missing; wait for it, or choose another one";
+/// Why a node cannot take volumes, or run their jobs.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::volumes) enum TargetError {
+    #[error("it is there already")]
+    SameNode,
+    #[error("the node must be ready and eligible")]
+    NotPlaceable,
+    #[error("the node is suspect, because its heartbeats are missing; wait for it, or choose another one")]
+    Suspect,
+    /// With the scheduler's reason.
+    #[error("{0}")]
+    CannotStore(String),
+    #[error("group {group:?} of job {job:?} could not run there: {reasons}")]
+    CannotRun { job: Text, group: Text, reasons: String },
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+}
 
 /// The move of `volume` to `target`, or to the suitable node with the largest disk. The error is for the user.
 pub(crate) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeId>, now: Timestamp) -> Result<VolumeMove, String> {
@@ -36,7 +52,7 @@ pub(crate) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeI
         Some(id) => {
             let node = state.node(id).ok_or_else(|| format!("there is no node {id}"))?;
             // A running move is not checked for this: it goes on when an agent restarts.
-            let checked = if node.is_suspect { Err(SUSPECT.to_owned()) } else { check_target(state, &volumes, node, now) };
+            let checked = if node.is_suspect { Err(TargetError::Suspect) } else { check_target(state, &volumes, node, now) };
             checked.map_err(|reason| format!("volume {:?} cannot be moved to node {:?}: {reason}", volume.name, node.name))?;
             id
         }
@@ -163,15 +179,15 @@ fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Resul
     Err(first_reason.unwrap_or_else(|| "no other node is ready and eligible, and not suspect or in maintenance".to_owned()))
 }
 
-pub(in crate::volumes) fn check_target(state: &State, volumes: &[&Arc<Volume>], target: &Node, now: Timestamp) -> Result<(), String> {
+pub(in crate::volumes) fn check_target(state: &State, volumes: &[&Arc<Volume>], target: &Node, now: Timestamp) -> Result<(), TargetError> {
     if volumes.iter().any(|volume| volume.node == target.id) {
-        return Err("it is there already".to_owned());
+        return Err(TargetError::SameNode);
     }
     if !target.is_placeable() {
-        return Err("the node must be ready and eligible".to_owned());
+        return Err(TargetError::NotPlaceable);
     }
     for volume in volumes {
-        node_for_volume(&View(state), volume, Some(target.id))?;
+        node_for_volume(&View(state), volume, Some(target.id)).map_err(TargetError::CannotStore)?;
     }
     let after = as_if_moved(state, volumes, target.id, now)?;
     let is_wanted = |job: &&Arc<Job>| !job.stop && job.status != JobStatus::Dead;
@@ -197,7 +213,7 @@ pub(in crate::volumes) fn check_target(state: &State, volumes: &[&Arc<Volume>], 
 /// Places the jobs one after the other, and checks that each group of the source gets its instances on the target.
 ///
 /// A comparison of failures does not show that: while the source is down or the volumes are held, the groups fail there, too.
-fn check_together(state: &State, mut after: State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<(), String> {
+fn check_together(state: &State, mut after: State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<(), TargetError> {
     let source = volumes[0].node;
     let mut followers = Follower::all(state, volumes);
     // A group that has had no place on the source must not keep the others there.
@@ -208,7 +224,7 @@ fn check_together(state: &State, mut after: State, volumes: &[&Arc<Volume>], tar
         let evaluation = Arc::new(evaluation_of(job, EvalTrigger::NodeDrain, now));
         let plan = Box::new(Scheduler::new().process(&View(&after), &[evaluation], random_u128(), now));
         let request = Request { id: 0, command: Command::ApplyPlan { plan } };
-        after.apply(after.index() + 1, &request).0.map_err(|rejection| rejection.to_string())?;
+        after.apply(after.index() + 1, &request).0?;
         for follower in of_job {
             let Some(metrics) = failed.get(&follower.group.name) else { continue };
             let left = follower.live_on(state, source).count().saturating_sub(follower.live_on(&after, source).count());
@@ -221,12 +237,12 @@ fn check_together(state: &State, mut after: State, volumes: &[&Arc<Volume>], tar
     Ok(())
 }
 
-fn cannot_run(job: &Job, group: &str, metrics: &PlacementMetrics) -> String {
-    format!("group {group:?} of job {:?} could not run there: {}", job.key.id, reasons(metrics))
+fn cannot_run(job: &Job, group: &str, metrics: &PlacementMetrics) -> TargetError {
+    TargetError::CannotRun { job: job.key.id.clone(), group: group.into(), reasons: reasons(metrics) }
 }
 
 /// A copy of the state in which the users of the volumes have stopped, and the volumes can be used on the target.
-pub(crate) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<State, String> {
+pub(crate) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<State, Rejection> {
     // The scheduler would not try to place a failed instance before the end of its delay.
     let services = Follower::all(state, volumes).into_iter().filter(|follower| follower.should_run());
     let instances = services.flat_map(|follower| follower.instances_on(state, volumes[0].node));
@@ -248,7 +264,7 @@ pub(crate) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeI
     let writes = volumes.iter().map(|volume| Write::put(moved(volume)).into()).collect();
     let mut after = state.clone();
     for command in [Command::ApplyPlan { plan }, Command::WriteObjects { writes }] {
-        after.apply(after.index() + 1, &Request { id: 0, command }).0.map_err(|rejection| rejection.to_string())?;
+        after.apply(after.index() + 1, &Request { id: 0, command }).0?;
     }
     Ok(after)
 }

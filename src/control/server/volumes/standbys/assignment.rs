@@ -131,10 +131,10 @@ pub(super) fn discards(state: &State) -> Vec<Command> {
             || state.copies_of_volume(volume.id).any(|listed| state.is_standby_copy(listed))
     };
     let is_needless = |listed: &ListedCopy<'_>| {
-        let volume = state
-            .volume(listed.copy.volume)
-            .filter(|_| listed.copy.is_received() && listed.copy.record.is_some() && !listed.is_discarded())
-            .filter(|volume| is_replaced(volume));
+        if !listed.copy.is_received() || listed.copy.record.is_none() || listed.is_discarded() {
+            return false;
+        }
+        let volume = state.volume(listed.copy.volume).filter(|volume| is_replaced(volume));
         volume.is_some_and(|volume| {
             volume.standby_on(listed.list.node).is_none() && !listed.is_named_by(volume) && is_settled(state, &[volume])
         })

@@ -69,7 +69,9 @@ impl Controller for Standbys {
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
-        [&mut self.jobs, &mut self.volumes, &mut self.copies].into_iter().for_each(watch::Receiver::mark_unchanged);
+        self.jobs.mark_unchanged();
+        self.volumes.mark_unchanged();
+        self.copies.mark_unchanged();
         let has_sets = server.store().load().volumes().any(|volume| volume.standby.is_some());
         if has_sets {
             self.stores_switches = server.stores_switches().await;

@@ -42,7 +42,8 @@ pub(super) fn choose(situation: &Situation<'_>, indispensable: &[String]) -> Cho
         if nodes.len() >= goal {
             break;
         }
-        if let Some(reason) = lack_of(node).map(str::to_owned).or_else(|| check_target(state, &set.volumes, node, now).err()) {
+        let misfit = || check_target(state, &set.volumes, node, now).err().map(|error| error.to_string());
+        if let Some(reason) = lack_of(node).map(str::to_owned).or_else(misfit) {
             first_reason.get_or_insert_with(|| format!("no node is suitable; {}: {reason}", node.name));
             continue;
         }

@@ -1,6 +1,6 @@
 //! What primaries and standbys have told this leader. All times are by the monotonic clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::set::Set;
 use crate::downloads::volumes::{Images, images_on};
 use pannier_model::standby::{CopyStatus, SwitchPhase};
-use pannier_model::{NodeId, Volume, VolumeId};
+use pannier_model::{NodeId, NodeStatus, Volume, VolumeId};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -18,12 +18,17 @@ pub(super) const FRESH_FOR: Duration = Duration::from_secs(8);
 /// After a switch has failed, none starts by itself for this long.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
+/// A standby that has heard of the primary within this time is in contact with it.
+const CONTACT_WITHIN: Duration = Duration::from_secs(4);
+
 #[derive(Default)]
 pub(crate) struct Observed {
     primaries: BTreeMap<VolumeId, Primary>,
     /// By set and standby.
     reports: BTreeMap<(VolumeId, NodeId), Report>,
     sets: BTreeMap<VolumeId, SetEvents>,
+    /// The sets for which [`Self::runs_without_agent`] was true in the last round.
+    without_agent: BTreeSet<VolumeId>,
 }
 
 /// The content of [`pannier_model::standby::StandbyReport::Lease`].
@@ -182,6 +187,7 @@ impl Observed {
         }
         self.reports.retain(|_, report| now - report.at < FRESH_FOR);
         self.sets.retain(|id, _| self.primaries.contains_key(id));
+        self.without_agent = sets.iter().filter(|set| self.runs_without_agent(state, set)).map(|set| set.standby.set).collect();
         for set in sets {
             for node in set.standby_ids() {
                 let Some(report) = self.reports.get_mut(&(set.standby.set, node)) else { continue };
@@ -189,6 +195,13 @@ impl Observed {
                 report.downloading_since = is_downloading.then_some(report.downloading_since.unwrap_or(now));
             }
         }
+    }
+
+    /// Whether the primary's agent is away, while all standbys hear from its machine.
+    fn runs_without_agent(&self, state: &State, set: &Set<'_>) -> bool {
+        let is_away = state.node(set.primary()).is_some_and(|node| node.is_suspect || node.status != NodeStatus::Ready);
+        let mut reports = set.standby_ids().map(|node| self.reports.get(&(set.standby.set, node)));
+        is_away && reports.all(|report| report.is_some_and(|report| report.copy.quiet_for < CONTACT_WITHIN))
     }
 
     /// Whether the node gets the lease that it asks for. It gets none while the state says that it has shut down.
@@ -207,10 +220,15 @@ impl Observed {
         is_granted
     }
 
-    pub(super) fn record_copy(&mut self, node: NodeId, copy: CopyStatus, now: Instant) {
+    pub(super) fn record_copy(&mut self, node: NodeId, mut copy: CopyStatus, now: Instant) {
+        // A standby of 0.16 reports its last grant as `quiet_for`, unless its copy is newer. It also counts each offer of snapshots as a
+        // grant, which is no sign that the disk works. But it gets no offers while the primary's agent is away.
+        if copy.since_grant.is_none() && self.without_agent.contains(&copy.set) {
+            copy.is_primary_asking = copy.quiet_for < CONTACT_WITHIN.min(copy.age);
+        }
         if copy.is_primary_asking {
             // The flag outlasts the last request by some seconds, which must not delay a failover.
-            let asked_at = copy.since_grant.and_then(|time| now.checked_sub(time));
+            let asked_at = now.checked_sub(copy.since_grant.unwrap_or(copy.quiet_for));
             let events = self.sets.entry(copy.set).or_default();
             events.request_to_standby = events.request_to_standby.max(asked_at);
         }

@@ -24,7 +24,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// Runs the scheduler for each eligible standby.
 pub(super) fn misfits(state: &State, set: &Set<'_>, now: Timestamp) -> Misfits {
     let eligible = set.standby_ids().filter_map(|id| state.node(id)).filter(|node| node.is_placeable());
-    eligible.filter_map(|node| Some((node.id, check_target(state, &set.volumes, node, now).err()?))).collect()
+    eligible.filter_map(|node| Some((node.id, check_target(state, &set.volumes, node, now).err()?.to_string()))).collect()
 }
 
 impl Situation<'_> {

@@ -83,7 +83,10 @@ fn problem(situation: &Situation<'_>, nodes: &[StandbyNode], shortage: Option<St
         return set.standby.problem.clone();
     }
     let causes: Vec<_> = [of_standbys(situation, nodes), of_primary(situation), of_switch(situation)].into_iter().flatten().collect();
-    if causes.is_empty() { of_firewall(situation).or(shortage).map(Text::from) } else { Some(causes.join("; ").into()) }
+    if !causes.is_empty() {
+        return Some(causes.join("; ").into());
+    }
+    of_blocked_leases(situation).or(shortage).or_else(|| of_blocked_copies(situation)).map(Text::from)
 }
 
 fn of_standbys(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
@@ -129,11 +132,25 @@ fn of_switch(situation: &Situation<'_>) -> Option<String> {
     Some(format!("{reason}; the volume goes back when {} is ready and eligible", situation.name_of(starting.from)))
 }
 
-fn of_firewall(situation: &Situation<'_>) -> Option<String> {
+fn of_blocked_leases(situation: &Situation<'_>) -> Option<String> {
     let Situation { set, seen, .. } = *situation;
     if !seen.is_asking || set.standby.waives_lease() {
         return None;
     }
     let name = situation.name_of(*seen.standbys.keys().find(|node| seen.unreachable.contains(node))?);
     Some(format!("its node gets no UDP answers from {name}, so its tasks would stop without a leader; check the firewalls between them"))
+}
+
+fn of_blocked_copies(situation: &Situation<'_>) -> Option<String> {
+    let Situation { set, seen, .. } = *situation;
+    if !seen.is_asking {
+        return None;
+    }
+    let (node, port) = seen.standbys.iter().find_map(|(node, standby)| Some((*node, standby.copy.blocked_port?)))?;
+    let standby = situation.name_of(node);
+    let primary = situation.name_of(set.primary());
+    Some(format!(
+        "its standby {standby} cannot reach TCP port {port} of {primary}, so its copies pass through the servers and would pause without \
+         the agent; check the firewalls between them"
+    ))
 }

@@ -20,8 +20,8 @@ use pannier_model::standby::{
     CopyStatus, LEASE, LEASE_WITH_MARGIN, Readiness, Standby, StandbyNode, StandbyPolicy, SwitchCause, TakeoverKind,
 };
 use pannier_model::volume::VolumeStatus;
-use pannier_state::State;
 use pannier_state::objects::Write;
+use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::split_mix;
 
@@ -55,6 +55,8 @@ struct World {
     copied_at: Duration,
     /// When the primary has last asked the standby.
     asked_at: Duration,
+    /// The standby runs 0.16, and has got its only copy at the start.
+    is_standby_old: bool,
 }
 
 impl World {
@@ -82,6 +84,7 @@ impl World {
             granted_at: zero,
             copied_at: zero,
             asked_at: zero,
+            is_standby_old: false,
         }
     }
 
@@ -124,7 +127,7 @@ impl World {
         if self.works(&[StandbyToLeader]) {
             let ready_for = self.row.takeover().filter(|_| self.time >= self.granted_at + LEASE_WITH_MARGIN).map(|own| own.started_at);
             let quiet_for = self.time - self.asked_at;
-            let copy = CopyStatus {
+            let mut copy = CopyStatus {
                 age: self.time - self.copied_at,
                 quiet_for,
                 ready_for,
@@ -132,6 +135,12 @@ impl World {
                 is_primary_asking: quiet_for < Duration::from_secs(4),
                 ..fresh_copy()
             };
+            if self.is_standby_old {
+                copy.age = self.time;
+                copy.quiet_for = self.time - self.granted_at;
+                copy.since_grant = None;
+                copy.is_primary_asking = false;
+            }
             self.observed.record_copy(STANDBY, copy, now);
         }
         self.observed.watch(&self.state, &Set::all(&self.state), now);
@@ -154,7 +163,9 @@ impl World {
 
     fn force(&mut self) -> Result<(), Refusal> {
         let command = self.decide(|situation| requests::force(situation, None))?;
-        command.into_iter().for_each(|command| self.state.must(command));
+        if let Some(command) = command {
+            self.state.must(command);
+        }
         Ok(())
     }
 }
@@ -255,4 +266,23 @@ fn after_an_outage_of_the_whole_site_a_copy_is_used_unless_the_primary_had_run_w
         (world.time, world.observed) = (world.time + Duration::from_secs(3600), Observed::default());
         assert_eq!(world.run(40).contains(&Step::Promote), !has_run_alone);
     }
+}
+
+#[test]
+fn an_old_standby_keeps_a_primary_without_its_agent_until_the_machine_dies() {
+    let mut world = World { is_standby_old: true, ..World::new(StandbyPolicy::default()) };
+    world.fail(&[Fault::PrimaryToLeader]);
+    assert_eq!(world.run(20), []);
+    world.state.must(Command::SetSuspectNodes { suspect: vec![PRIMARY], recovered: Vec::new() });
+    assert_eq!(world.run(100), []);
+    world.fail(&[Fault::PrimaryPaused]);
+    assert_eq!(world.run(34), []);
+    assert_eq!(world.run(3), [Step::Begin(TakeoverKind::Automatic), Step::Promote]);
+}
+
+#[test]
+fn an_old_standby_does_not_keep_a_primary_whose_agent_asks_for_no_lease() {
+    let mut world = World { is_standby_old: true, ..World::new(StandbyPolicy::default()) };
+    world.fail(&[Fault::PrimaryToLeader]);
+    assert_eq!(world.run(40), [Step::Begin(TakeoverKind::Automatic)]);
 }

@@ -9,18 +9,22 @@ use futures_util::stream::{self, StreamExt as _};
 
 use crate::handles::{ByteStream, FileFrame, FileInfo, FrameStream, LogRequest, NodeApi, NodeDirectory, NodeError, Origin};
 use crate::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
-use pannier_model::{AllocId, NodeId};
+use pannier_model::task_event::EventBody;
+use pannier_model::{AllocId, NodeId, TaskEvent, TaskRunState, TaskState, TaskStates, event_kind};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::node::NodeMetaResponse;
 use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
 
 /// Node 1 runs in this agent. No other node can be reached.
-pub struct FakeNodes;
+#[derive(Default)]
+pub struct FakeNodes {
+    pub suspended: Vec<AllocId>,
+}
 
 impl NodeDirectory for FakeNodes {
     fn node(&self, id: NodeId) -> Option<Arc<dyn NodeApi>> {
-        (id == NodeId(1)).then(|| Arc::new(FakeNode) as Arc<dyn NodeApi>)
+        (id == NodeId(1)).then(|| Arc::new(FakeNode { suspended: self.suspended.clone() }) as Arc<dyn NodeApi>)
     }
 
     fn local(&self) -> Option<Arc<dyn NodeApi>> {
@@ -31,7 +35,9 @@ impl NodeDirectory for FakeNodes {
 /// Its only file is `alloc/greeting` with this text; its logs are the same text, in two frames.
 pub const GREETING: &str = "hello, world";
 
-struct FakeNode;
+struct FakeNode {
+    suspended: Vec<AllocId>,
+}
 
 fn from_node<'a, T: Send + 'a>(result: Result<T, NodeError>) -> BoxFuture<'a, Result<T, NodeError>> {
     async move { result }.boxed()
@@ -62,6 +68,14 @@ impl NodeApi for FakeNode {
 
     fn has_allocation(&self, _: AllocId) -> bool {
         false
+    }
+
+    fn suspended(&self) -> Vec<(AllocId, TaskStates)> {
+        let body = EventBody { kind: event_kind::SUSPENDED.into(), message: "".into(), details: Default::default(), fails_task: false };
+        let events = vec![TaskEvent { time: Timestamp(2), body: body.into() }];
+        let task = TaskState { state: TaskRunState::Running, events, ..TaskState::default() };
+        let tasks: TaskStates = [("main".into(), task)].into_iter().collect();
+        self.suspended.iter().map(|id| (*id, tasks.clone())).collect()
     }
 
     fn restart_task(&self, _: AllocId, task: Option<String>, _: bool) -> BoxFuture<'_, Result<(), NodeError>> {

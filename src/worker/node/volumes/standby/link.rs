@@ -166,10 +166,21 @@ fn relay(shared: &Shared) -> Result<&Arc<dyn OtherNodes>, StandbyError> {
     shared.other_nodes.get().ok_or(StandbyError::NotYet("the agent is still starting"))
 }
 
+/// The primary's TCP port, if the last request has not reached it there.
+pub async fn unreached_port(shared: &Shared, primary: NodeId) -> Option<u16> {
+    if !lock(&shared.volumes.keeper.relayed).contains_key(&primary) {
+        return None;
+    }
+    Some(contact_of(shared, primary).await?.transfers?.port)
+}
+
+async fn contact_of(shared: &Shared, peer: NodeId) -> Option<Contact> {
+    call(shared, Request::ContactOf(peer)).await.and_then(into_contact).ok()?
+}
+
 /// `None`: the request has to pass the servers.
 async fn call_directly(shared: &Shared, primary: NodeId, request: PeerRequest) -> Option<Reply> {
-    let known = call(shared, Request::ContactOf(primary)).await.and_then(into_contact).ok()?;
-    let contact = known.filter(|contact| contact.transfers.is_some())?;
+    let contact = contact_of(shared, primary).await.filter(|contact| contact.transfers.is_some())?;
     let own = shared.node.load().id;
     let link = &shared.volumes.keeper;
     let host = &shared.config.host;

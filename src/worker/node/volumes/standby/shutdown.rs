@@ -82,7 +82,9 @@ async fn hold(shared: &Shared, set: VolumeId) {
     let mut volumes = shared.volumes.known.borrow().volumes.clone();
     let is_free = |volume: &Arc<Volume>| set_of(volume) == Some(set) && !volume.is_held;
     if volumes.iter().any(is_free) {
-        volumes.iter_mut().filter(|volume| is_free(volume)).for_each(|volume| Arc::make_mut(volume).is_held = true);
+        for volume in volumes.iter_mut().filter(|volume| is_free(volume)) {
+            Arc::make_mut(volume).is_held = true;
+        }
         let file = shared.volumes.file.clone();
         let stored = StoredVolumes(volumes.clone());
         blocking::run(move || store(&file, &stored)).await.or_log();

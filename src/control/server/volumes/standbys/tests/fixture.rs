@@ -61,7 +61,7 @@ pub(super) fn fresh_copy() -> CopyStatus {
         is_last: false,
         since_grant: Some(Duration::ZERO),
         is_primary_asking: true,
-        is_relayed: false,
+        blocked_port: None,
     }
 }
 

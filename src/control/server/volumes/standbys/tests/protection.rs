@@ -104,7 +104,9 @@ fn a_volume_without_the_block_returns_to_a_directory_on_an_upgraded_node() {
     let mut site = Site::new();
     assert!(conversion(&site).is_none());
     let mut job = Job::clone(site.state.jobs().next().unwrap());
-    job.groups[0].volumes.values_mut().for_each(|request| request.standby = None);
+    for request in job.groups[0].volumes.values_mut() {
+        request.standby = None;
+    }
     site.state.register(job, site.now);
     let removal = assignment::removals(&site.state, &assignment::wanted_sets(&site.state), site.now).remove(0);
     site.state.must(removal);
@@ -113,4 +115,14 @@ fn a_volume_without_the_block_returns_to_a_directory_on_an_upgraded_node() {
 
     register_node(&mut site.state, PRIMARY, |node| _ = node.attributes.remove(KEEPER_ATTRIBUTE));
     assert!(conversion(&site).is_none());
+}
+
+#[test]
+fn a_blocked_tcp_port_is_named_and_prevents_no_switch() {
+    let mut site = Site::new();
+    site.copy(STANDBY).blocked_port = Some(40123);
+    site.update_status();
+    let problem = site.standby().problem.clone().unwrap();
+    assert!(problem.contains("cannot reach TCP port 40123"), "{problem}");
+    assert_eq!(site.request_switch(), Ok(()));
 }

@@ -136,7 +136,7 @@ impl Receiver {
             granted_at: now.saturating_sub(grants.since_grant),
             requested_at: grants.since_request.map(|since| now.saturating_sub(since)),
             is_leaving: grants.is_leaving,
-            ended_for: assignment.unplanned_takeover().filter(|_| grants.since_grant >= LEASE_WITH_MARGIN),
+            ended_for: if grants.since_grant >= LEASE_WITH_MARGIN { assignment.unplanned_takeover() } else { None },
         });
         self.progress.send_modify(|progress| progress.leases = leases);
     }

@@ -12,6 +12,9 @@ use pannier_volumes::{Integrity, ReceivedCopy};
 /// The primary asks each second, the keeper is read each second, and a datagram may be lost.
 const ASKING_WITHIN: Duration = Duration::from_secs(4);
 
+/// A port counts as blocked when the pulls have gone around it for this long.
+const BLOCKED_AFTER: Duration = Duration::from_secs(30);
+
 /// What the servers ask of this node. A change ends the pause before the next pull.
 #[derive(Clone, PartialEq)]
 pub struct Assignment {
@@ -62,6 +65,9 @@ pub struct Progress {
     pub verified_for: Option<Timestamp>,
     pub caught_up_for: Option<Timestamp>,
     pub ready_for: Option<Timestamp>,
+    /// Since when each successful pull has passed through the servers.
+    relayed_since: Option<Duration>,
+    blocked_port: Option<u16>,
 }
 
 impl Assignment {
@@ -118,6 +124,21 @@ impl Progress {
             verified_for: None,
             caught_up_for: None,
             ready_for: None,
+            relayed_since: None,
+            blocked_port: None,
+        }
+    }
+
+    /// Records whether a successful pull had to go around the primary's TCP port.
+    pub fn record_route(&mut self, unreached_port: Option<u16>, now: Duration) {
+        if unreached_port.is_none() {
+            self.relayed_since = None;
+            self.blocked_port = None;
+            return;
+        }
+        let since = *self.relayed_since.get_or_insert(now);
+        if now >= since + BLOCKED_AFTER {
+            self.blocked_port = unreached_port;
         }
     }
 
@@ -161,8 +182,10 @@ impl Progress {
 
     /// No verification is repeated during a takeover, so its failure would pass for a lasting one of the last pull.
     fn failure(&self) -> Option<&Text> {
-        let of_verification = self.verification_failure.as_ref().filter(|_| self.assignment.takeover.is_none());
-        self.pull_failure.as_ref().or(of_verification)
+        if self.assignment.takeover.is_some() {
+            return self.pull_failure.as_ref();
+        }
+        self.pull_failure.as_ref().or(self.verification_failure.as_ref())
     }
 
     /// The stored times only count after a restart, because the time of day can jump. One in the future does not make a copy young.
@@ -192,7 +215,7 @@ impl Progress {
             // A keeper that does not answer its agent may still grant leases.
             since_grant: Some(self.leases.map_or(Duration::ZERO, |leases| now.saturating_sub(leases.granted_at))),
             is_primary_asking: !is_leaving && since_request.is_some_and(|since| since < ASKING_WITHIN),
-            is_relayed: false,
+            blocked_port: self.blocked_port,
         }
     }
 
@@ -241,6 +264,16 @@ mod tests {
         for (started_at, is_due) in [(Timestamp(1), true), (Timestamp(2), false)] {
             progress.assignment.takeover = Some(Takeover { node: NodeId(2), started_at, kind: TakeoverKind::Forced });
             assert_eq!(progress.due_takeover().is_some(), is_due);
+        }
+    }
+
+    #[test]
+    fn a_port_is_blocked_only_while_the_pulls_keep_going_around_it() {
+        let mut progress = Progress::new(DATA, 1, assignment(), Duration::ZERO);
+        for (seconds, unreached, blocked) in [(0, Some(7), None), (30, Some(7), Some(7)), (35, None, None), (40, Some(7), None)] {
+            let now = Duration::from_secs(seconds);
+            progress.record_route(unreached, now);
+            assert_eq!(progress.status(now, Timestamp(0)).blocked_port, blocked, "after {seconds} s");
         }
     }
 

@@ -81,7 +81,7 @@ impl Schedule<'_> {
         if let Some(takeover) = self.completed_takeover(&before, began) {
             return stay_ready(receiver, takeover).await;
         }
-        let caught_up_for = before.verified_switch().filter(|_| began.elapsed() <= QUICK_PULL);
+        let caught_up_for = if began.elapsed() <= QUICK_PULL { before.verified_switch() } else { None };
         receiver.progress.send_modify(|progress| progress.caught_up_for = caught_up_for);
         let after = receiver.read(Progress::clone);
         let is_due = after.is_urgent() || after.is_damaged() || after.assignment != *assignment;
@@ -94,8 +94,8 @@ impl Schedule<'_> {
         let takeover = before.assignment.takeover?;
         match takeover.kind {
             TakeoverKind::Planned => Some(takeover.started_at),
-            TakeoverKind::Automatic => before.due_takeover(),
-            TakeoverKind::Forced => before.due_takeover().filter(|_| began >= self.takeover_seen_at + LEADERS_LEASE),
+            TakeoverKind::Forced if began < self.takeover_seen_at + LEADERS_LEASE => None,
+            TakeoverKind::Automatic | TakeoverKind::Forced => before.due_takeover(),
         }
     }
 }

@@ -130,7 +130,7 @@ impl<'a> Transfers<'a> {
             let Snapshot { volume, generation, .. } = snapshot;
             let previous = stored.iter().find(|copy| copy.volume == volume && snapshot.base.as_ref() == Some(&copy.snapshot));
             if previous.is_none_or(|copy| copy.snapshot != snapshot.name) {
-                let own_base = snapshot.base.as_deref().filter(|_| previous.is_none());
+                let own_base = if previous.is_none() { snapshot.base.as_deref() } else { None };
                 let received = Box::pin(self.receive(assignment.primary, &snapshot, own_base)).await;
                 if received.as_ref().is_err_and(|error| error.is_misfit(own_base.is_some())) {
                     self.misfits.insert(volume);
@@ -154,14 +154,18 @@ impl<'a> Transfers<'a> {
             context.store.commit_received(&copies, primary)?;
             if is_first {
                 // The inventory repeats this after a failure, and keeps the records up to date.
-                copies.iter().for_each(|copy| record(context, &work, copy.volume).or_log());
+                for copy in &copies {
+                    record(context, &work, copy.volume).or_log();
+                }
             }
             Ok(())
         });
         committing.await?;
         self.misfits.clear();
         receiver.load_copies().await?;
+        let unreached_port = Box::pin(link::unreached_port(&receiver.context.shared, primary)).await;
         receiver.progress.send_modify(|progress| {
+            progress.record_route(unreached_port, pull.requested_at);
             progress.pull = Some(pull);
             progress.pull_failure = None;
         });

@@ -28,7 +28,8 @@ pub(super) async fn run(receiver: &Receiver) -> Infallible {
         receiver.load_copies().await.or_log();
         receiver.progress.send_modify(|progress| {
             progress.verification_failure = verified.as_ref().err().map(|error| format!("cannot verify the copy: {error}").into());
-            progress.verified_for = switch.filter(|_| verified.is_ok() && due_in_background(progress).is_empty() && progress.is_usable());
+            let is_intact = verified.is_ok() && due_in_background(progress).is_empty() && progress.is_usable();
+            progress.verified_for = if is_intact { switch } else { None };
         });
         if verified.is_err() {
             let _ = timeout(RETRY, receiver.until(|progress| has_new_switch(progress, switch))).await;

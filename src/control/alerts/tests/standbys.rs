@@ -1,0 +1,29 @@
+//! How long the loss of a failover is shown.
+
+use super::{at, cluster};
+use crate::conditions::{Conditions, Observations};
+use pannier_model::condition::ConditionKind;
+use pannier_model::standby::{Failover, Loss, LossEnd, Standby, StandbyPolicy};
+use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::{NodeId, Volume, VolumeId};
+use pannier_state::objects::Write;
+
+const DATA: VolumeId = VolumeId(1);
+
+#[test]
+fn a_failover_from_before_a_recovery_is_not_shown_again() {
+    for subject in [BackupSubject::Cluster, BackupSubject::Volume(DATA)] {
+        let mut state = cluster(&[]);
+        let loss = Loss { copied_at: at(10), last_seen_at: at(12), end: LossEnd::At(at(22)) };
+        let mut standby = Standby::new(StandbyPolicy::default(), DATA);
+        standby.failovers.push(Failover { from: NodeId(2), from_name: "n2".into(), from_copy: 0, at: at(50), loss: Some(loss) });
+        let volume = Volume::new(DATA, "default".into(), "data".into(), NodeId(1), at(0));
+        state.must(Write::put(Volume { standby: Some(standby.into()), ..volume }).into());
+        for (restored_at, is_shown) in [(at(5), true), (at(90), false)] {
+            let backups = Backups::new(subject, "".into(), "".into(), at(0));
+            state.must(Write::put(Backups { restored_at: Some(restored_at), ..backups }).into());
+            let conditions = Conditions::list(&state, &Observations::default(), at(100));
+            assert_eq!(conditions.iter().any(|condition| condition.kind == ConditionKind::VolumeFailedOver), is_shown);
+        }
+    }
+}
