@@ -39,7 +39,7 @@ pub struct Restart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {
     Request,
-    /// The nodes know which instances have a changed template. Such a restart is stored from its first [`Wait`] on.
+    /// The nodes know which instances have a changed template. A restart for new addresses is stored only from its first [`Wait`] on.
     Template,
 }
 

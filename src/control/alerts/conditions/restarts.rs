@@ -37,7 +37,12 @@ fn condition_of(restart: &Restart) -> Option<Condition> {
             Some(about_job(ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands))
         }
         Wait::Failure { alloc, failure } => {
-            let cause = format!("{subject} {wait}. Correct {remedy}, and it goes on; `-continue` goes on despite the failure");
+            let needs_retry = *failure == Failure::Ended && restart.cause == Cause::Request;
+            let next = if needs_retry { "then try the instance again with `-force-reschedule`" } else { "and it goes on" };
+            let cause = format!("{subject} {wait}. Correct {remedy}, {next}; `-continue` goes on despite the failure");
+            if *failure == Failure::Ended {
+                commands.insert(0, job_command("eval -force-reschedule", key));
+            }
             commands.insert(0, format!("pannier alloc logs{} -stderr {}", namespace_flag(&key.namespace), alloc.short()));
             let task = if let Failure::Crashed(task) = failure { task.clone() } else { "".into() };
             let halted = about_job(ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands);

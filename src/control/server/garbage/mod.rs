@@ -89,7 +89,8 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
         let is_wanted = remembered.contains(&row.id) || (job.is_some_and(|job| job.staging.is_some() && (job.stop || is_in_release())));
         let has_failed = row.client_status == AllocClientStatus::Failed && !job.is_some_and(|job| state.is_superseded(job, row));
         let may_be_replaced = has_failed && !row.is_server_terminal() && row.history.next.is_none() && !is_dead(&row.job.key);
-        let is_over = !is_wanted && !may_be_replaced && is_older(row.modify_time, threshold);
+        let is_in_restart = job.is_some_and(|job| crate::restarts::needs_allocation(state, job, row));
+        let is_over = !is_wanted && !is_in_restart && !may_be_replaced && is_older(row.modify_time, threshold);
         if is_over || with_its_job(&collected.jobs, &row.job.key) {
             collected.allocations.push(row.id);
         }

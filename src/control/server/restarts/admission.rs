@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::requested::current_group;
-use super::schedule::Schedule;
+use super::schedule::{Delay, Schedule};
 use crate::View;
 use crate::gate::{group_of, members_of};
 use pannier_model::event_cause::EventCause;
 use pannier_model::restart::{Restart, Slot, Wait};
-use pannier_model::verdict::{Health, Standing};
-use pannier_model::{AllocId, Allocation, Job, Node, TaskGroup, Text};
+use pannier_model::verdict::{Failure, Health, Standing, Verdict};
+use pannier_model::{AllocId, Allocation, Job, Node, StopReason, TaskGroup, Text};
 use pannier_scheduler::budget::{Act, Judge, Obstacle, Permits, Role, StopBudget};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -34,9 +34,11 @@ pub struct Queue {
     pub may_grow: bool,
     /// A user's limit for the whole job. It also raises that of each group.
     pub batch_size: Option<usize>,
+    /// What the restart has waited for until now.
+    pub last_wait: Option<Wait>,
 }
 
-/// A current instance of a group that the restart covers.
+/// An instance of a group that the restart covers. It is current, or was lost with its node.
 pub struct Member<'a> {
     pub allocation: &'a Arc<Allocation>,
     pub node: &'a Node,
@@ -44,12 +46,16 @@ pub struct Member<'a> {
     pub is_waiting: bool,
     pub is_restarting: bool,
     pub is_tolerated: bool,
+    /// Its node does not answer, or has not replaced it since its return.
+    pub is_away: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Admission {
     pub granted: Vec<AllocId>,
     pub wait: Option<Wait>,
+    /// Why the instances that have had their turn are not done.
+    pub unfinished: Option<Delay>,
     /// The position of the last stage that has started.
     pub open_stage: u32,
     /// When an instance becomes healthy without a change of the state.
@@ -58,7 +64,8 @@ pub struct Admission {
 
 pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admission {
     let members = members(situation, restart, queue);
-    let mut schedule = Schedule::of(situation, restart, queue, &members);
+    let halt = lasting_halt(situation, queue, &members);
+    let mut schedule = Schedule::of(situation, restart, queue, &members, halt.clone());
     let exempt = members.iter().filter(|member| is_exempt(queue, &schedule, member));
     let exempt: BTreeSet<AllocId> = exempt.map(|member| member.allocation.id).collect();
     let mut budgets: BTreeMap<&Text, Option<StopBudget>> = BTreeMap::new();
@@ -69,7 +76,7 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
             break;
         }
         let allocation = member.allocation;
-        if member.node.is_unreachable() && !allocation.is_terminal() {
+        if member.is_away && !allocation.is_terminal() {
             waits.push(Some(Wait::Node { node: member.node.name.clone() }));
             continue;
         }
@@ -90,11 +97,37 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
         schedule.note_restart(member);
         admission.granted.push(allocation.id);
     }
-    if admission.granted.is_empty() {
+    admission.unfinished = schedule.unfinished(situation.job, &members);
+    if halt.is_some() {
+        admission.wait = halt;
+    } else if admission.granted.is_empty() {
         admission.wait = waits.into_iter().min_by_key(|wait| precedence(wait.as_ref())).flatten();
     }
     admission.next = members.iter().filter_map(|member| member.health.changes_at).min();
     admission
+}
+
+/// Whether the servers have given the allocation up because its node was away.
+pub fn is_lost(allocation: &Allocation) -> bool {
+    match StopReason::of(allocation) {
+        Some(StopReason::NodeLost | StopReason::DisconnectedTooLong) => true,
+        // A system job settles a failed instance in this way, so that its node gets a new one when it returns.
+        Some(StopReason::Rescheduled) => allocation.history.next.is_none(),
+        _ => false,
+    }
+}
+
+/// The failure at which the restart has halted, if its node has gone away since and no successor has a result yet.
+fn lasting_halt(Situation { state, job, .. }: Situation<'_>, queue: &Queue, members: &[Member<'_>]) -> Option<Wait> {
+    let Some(Wait::Failure { alloc, failure }) = &queue.last_wait else { return None };
+    if matches!(failure, Failure::NodeUnreachable | Failure::Suspended(_)) {
+        return None;
+    }
+    let failed = state.allocation(*alloc).filter(|failed| is_lost(failed) || state.is_suspect(failed))?;
+    let slot = Slot::of(job, failed);
+    let in_slot = members.iter().filter(|member| Slot::of(job, member.allocation) == slot);
+    let newest = in_slot.max_by_key(|member| member.allocation.create_index)?;
+    if newest.is_away || newest.health.verdict == Verdict::Starting { queue.last_wait.clone() } else { None }
 }
 
 /// The instances in the order in which they restart.
@@ -103,10 +136,18 @@ fn members<'a>(Situation { state, job, permits, now }: Situation<'a>, restart: &
     let mut members = Vec::new();
     let view = View(state);
     let judge = Judge::new(&view, job, now);
+    let mut by_age: Vec<_> = state.allocations_of_job(&job.key).collect();
+    by_age.sort_by_key(|allocation| allocation.create_index);
+    let newest: BTreeMap<Slot, AllocId> = by_age.into_iter().map(|allocation| (Slot::of(job, allocation), allocation.id)).collect();
     for allocation in state.allocations_of_job(&job.key) {
+        let slot = Slot::of(job, allocation);
+        let is_newest = newest.get(&slot) == Some(&allocation.id);
+        let is_silent = state.is_suspect(allocation);
+        // Without its lost instances a stage would be empty, and the restart would pass over it.
+        let is_missed = is_lost(allocation) && (is_newest || (is_silent && allocation.modify_time >= restart.started_at));
         let is_waiting = queue.waiting.contains(&allocation.id);
         let is_covered = job.group(&allocation.group).is_some() && (groups.is_empty() || groups.contains(&allocation.group));
-        if (is_waiting || (is_covered && allocation.is_current() && !judge.is_abandoned_canary(allocation)))
+        if (is_waiting || (is_covered && (allocation.is_current() || is_missed) && !judge.is_abandoned_canary(allocation)))
             && let Some(node) = state.node(allocation.node_id)
         {
             members.push(Member {
@@ -115,7 +156,8 @@ fn members<'a>(Situation { state, job, permits, now }: Situation<'a>, restart: &
                 health: state.health_of(allocation, now),
                 is_waiting,
                 is_restarting: permits.contains(&allocation.id),
-                is_tolerated: restart.tolerated.contains(&Slot::of(job, allocation)),
+                is_tolerated: restart.tolerated.contains(&slot),
+                is_away: is_silent || is_missed,
             });
         }
     }

@@ -17,7 +17,7 @@ pub(crate) use self::settings::CorrectedSettings;
 pub(crate) use self::turns::RestartTurns;
 use crate::{Server, ServerError};
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions, RestartStatus, RestartedInstance, Slot, Wait};
-use pannier_model::{Job, Text};
+use pannier_model::{Allocation, Job, Text};
 use pannier_state::objects::Write;
 use pannier_state::restart_requests::{RestartAction, RestartJob};
 use pannier_state::{Rejection, State};
@@ -70,6 +70,11 @@ impl Server {
             }
         }
     }
+}
+
+/// Whether a restart in progress needs this ended allocation, to know that a node is missing.
+pub(crate) fn needs_allocation(state: &State, job: &Job, allocation: &Allocation) -> bool {
+    admission::is_lost(allocation) && stored(state, job).any(Restart::is_running)
 }
 
 fn stored<'a>(state: &'a State, job: &'a Job) -> impl Iterator<Item = &'a Restart> {

@@ -8,7 +8,9 @@ use super::admission::{Queue, Situation, admit};
 use crate::View;
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions, RestartStatus, RestartedInstance, Slot, Wait};
 use pannier_model::verdict::{Failure, Observation, Verdict};
-use pannier_model::{AllocClientStatus, AllocId, Allocation, EvalStatus, Job, TaskRunState, TaskState, Text, event_kind};
+use pannier_model::{
+    AllocClientStatus, AllocId, Allocation, EvalStatus, Job, JobType, NodeStatus, TaskRunState, TaskState, Text, event_kind,
+};
 use pannier_scheduler::budget::Judge;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -63,6 +65,8 @@ fn is_chosen(state: &State, job: &Job, options: &RestartOptions, allocation: &Al
     let is_named = options.groups.is_empty() || options.groups.contains(&allocation.group);
     let can_start = match allocation.client_status {
         AllocClientStatus::Running => true,
+        // Nothing replaces it, so it restarts when its node is back. In a restart in order, it would delay all later groups.
+        AllocClientStatus::Unknown => job.job_type == JobType::System && !options.in_order,
         AllocClientStatus::Failed => is_wanted(state, job, &Slot::of(job, allocation)),
         _ => false,
     };
@@ -114,7 +118,7 @@ pub fn step(situation: Situation<'_>, restart: &Restart) -> Step {
         // The next step no longer sees the permits of this batch.
         step.restart.batch_ended_at = Some(situation.now);
     } else if !step.pauses(situation.now) {
-        step.start_batch(situation, waiting);
+        step.start_batch(situation, waiting, restart.wait.clone());
     }
     step
 }
@@ -179,14 +183,17 @@ impl Step {
         lasts
     }
 
-    fn start_batch(&mut self, situation: Situation<'_>, waiting: BTreeSet<AllocId>) {
+    fn start_batch(&mut self, situation: Situation<'_>, waiting: BTreeSet<AllocId>, last_wait: Option<Wait>) {
         let restart = &mut self.restart;
         let is_unobserved = current_group(restart).is_some_and(|group| restart.is_unobserved(group));
-        let granted = if restart.options.is_forced || is_unobserved {
+        let is_reachable = |id: &AllocId| situation.state.allocation(*id).is_some_and(|own| !situation.state.is_suspect(own));
+        let granted = if is_unobserved {
             waiting
+        } else if restart.options.is_forced && waiting.iter().any(is_reachable) {
+            waiting.into_iter().filter(is_reachable).collect()
         } else {
             let batch_size = Some(restart.options.batch_size.of(restart.instances.len()));
-            let queue = Queue { waiting, urgent: BTreeSet::new(), since: restart.started_at, may_grow: false, batch_size };
+            let queue = Queue { waiting, urgent: BTreeSet::new(), since: restart.started_at, may_grow: false, batch_size, last_wait };
             let admission = admit(situation, restart, &queue);
             restart.wait = admission.wait;
             restart.approved_stage = admission.open_stage;
@@ -261,6 +268,10 @@ impl Order<'_> {
 
     fn await_replacement(&self, original: Option<&Allocation>) -> Progress {
         let Situation { state, job, now, .. } = self.situation;
+        let node = self.instance.slot.node.and_then(|id| state.node(id));
+        if node.is_some_and(|node| node.status != NodeStatus::Ready) {
+            return Progress::Failed(self.instance.alloc, Failure::NodeUnreachable);
+        }
         if !is_wanted(state, job, &self.instance.slot) {
             return Progress::Ended(Phase::Skipped);
         }

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::admission::{Member, Queue, Situation};
-use pannier_model::NodeId;
 use pannier_model::fleet::{Stage, Staging};
 use pannier_model::restart::{Restart, Wait};
-use pannier_model::verdict::Verdict;
+use pannier_model::verdict::{Failure, Verdict};
 use pannier_model::window::next_opening;
+use pannier_model::{Job, NodeId};
 use pannier_scheduler::StageMap;
 use pannier_util::clock::Timestamp;
 
 /// Why it is not an instance's turn.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub enum Delay {
     /// Other instances go first.
     Order,
@@ -38,6 +38,8 @@ pub struct Schedule<'a> {
     open: usize,
     /// What the stage after it waits for.
     delay: Delay,
+    /// A failure whose node has gone away. It delays all stages.
+    halt: Option<Wait>,
     /// The nodes with a failed instance, by stage.
     failed: BTreeMap<usize, BTreeSet<NodeId>>,
     /// For each site, the node whose instances restart or have failed. The site's other nodes wait for it.
@@ -45,7 +47,7 @@ pub struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    pub fn of(situation: Situation<'a>, restart: &'a Restart, queue: &Queue, members: &[Member<'_>]) -> Self {
+    pub fn of(situation: Situation<'a>, restart: &'a Restart, queue: &Queue, members: &[Member<'_>], halt: Option<Wait>) -> Self {
         let staging = situation.job.staging.as_deref();
         let stages = staging.map_or_else(|| Staging::default().all_stages(), Staging::all_stages);
         let mut schedule = Self {
@@ -56,13 +58,14 @@ impl<'a> Schedule<'a> {
             stages,
             open: restart.approved_stage as usize,
             delay: Delay::Order,
+            halt,
             failed: BTreeMap::new(),
             busy_sites: BTreeMap::new(),
         };
         for member in members.iter().filter(|member| !member.is_waiting) {
             schedule.note_result(member);
         }
-        while schedule.open + 1 < schedule.stages.len() && !queue.may_grow {
+        while schedule.open + 1 < schedule.stages.len() && !queue.may_grow && schedule.halt.is_none() {
             if let Err(delay) = schedule.judge_open_stage(members) {
                 schedule.delay = delay;
                 break;
@@ -78,7 +81,7 @@ impl<'a> Schedule<'a> {
 
     /// Offline and held nodes neither block a stage nor prove it.
     fn takes_part(&self, member: &Member<'_>) -> bool {
-        !member.node.is_unreachable() && member.node.hold_at(self.now).is_none() && !member.is_tolerated
+        !member.is_away && member.node.hold_at(self.now).is_none() && !member.is_tolerated
     }
 
     fn note_result(&mut self, member: &Member<'_>) {
@@ -138,7 +141,30 @@ impl<'a> Schedule<'a> {
         is_allowed || stage > self.open || (member.is_waiting && member.node.hold_at(self.now).is_some())
     }
 
+    /// Judges the instances that have started since the restart began. `None` if it need not wait for any of them.
+    pub fn unfinished(&self, job: &Job, members: &[Member<'_>]) -> Option<Delay> {
+        let mut delay = None;
+        for member in members.iter().filter(|member| !member.is_waiting && self.takes_part(member)) {
+            let is_lasting = job.group(&member.allocation.group).is_some_and(|group| !job.runs_to_end(group));
+            let is_reached = member.is_restarting || member.allocation.last_start() >= self.restart.started_at;
+            if !is_lasting || !is_reached {
+                continue;
+            }
+            if is_starting(member) || matches!(member.health.verdict, Verdict::Failed(Failure::Suspended(_))) {
+                delay = Some(Delay::Order);
+            } else if let Some(failure) = failure_of(member)
+                && !self.excuses(member)
+            {
+                return Some(Delay::Wait(failure));
+            }
+        }
+        delay
+    }
+
     pub fn allows(&self, member: &Member<'_>) -> Result<(), Delay> {
+        if let Some(halt) = &self.halt {
+            return Err(Delay::Wait(halt.clone()));
+        }
         let node = member.node;
         if let Some(hold) = node.hold_at(self.now) {
             return Err(Delay::Wait(Wait::Hold { node: node.name.clone(), until: hold.until }));

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::admission::{Queue, Situation, admit};
+use super::schedule::Delay;
 use super::settings;
 use super::turns::WaitingInstance;
-use pannier_model::restart::{Cause, Restart, RestartStatus};
+use pannier_model::restart::{Cause, Restart, RestartStatus, Wait};
 use pannier_model::{AllocId, TaskRunState};
 use pannier_util::clock::Timestamp;
 
@@ -38,12 +39,22 @@ pub fn step(situation: Situation<'_>, waiting: &[WaitingInstance]) -> Step {
         since,
         may_grow: now.waited_since(since.max(started_at)) < splay + DELIVERY,
         batch_size: None,
+        last_wait: restart.wait.clone(),
     };
     let admission = admit(situation, &restart, &queue);
-    restart.status = if waiting.is_empty() { RestartStatus::Complete } else { RestartStatus::Running };
+    let is_followed = queue.urgent.len() < queue.waiting.len() || stored.is_some_and(|stored| stored.is_running());
+    let is_complete = waiting.is_empty() && admission.wait.is_none() && admission.unfinished.is_none();
+    restart.status = if is_complete { RestartStatus::Complete } else { RestartStatus::Running };
     restart.approved_stage = admission.open_stage;
     restart.wait = admission.wait;
-    let is_needed = restart.wait.is_some() || stored.is_some_and(|stored| stored.is_running());
+    // The budget reports a failure only to an instance whose turn has come, and there may be none.
+    let has_only_stragglers = matches!(restart.wait, Some(Wait::Hold { .. } | Wait::Node { .. } | Wait::Window { .. }));
+    if let Some(Delay::Wait(failure)) = admission.unfinished
+        && (has_only_stragglers || (waiting.is_empty() && restart.wait.is_none()))
+    {
+        restart.wait = Some(failure);
+    }
+    let is_needed = restart.wait.is_some() || is_followed;
     Step { restart: is_needed.then_some(restart), granted: admission.granted, next: admission.next }
 }
 

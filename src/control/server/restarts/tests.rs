@@ -7,9 +7,13 @@ use super::admission::Situation;
 use super::turns::WaitingInstance;
 use super::*;
 use pannier_model::fleet::{Hold, Stage, Staging};
+use pannier_model::plan::Stop;
 use pannier_model::policy::UpdateStrategy;
 use pannier_model::verdict::Failure;
-use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, Plan, TaskGroup, TaskRunState, TaskState, fixtures};
+use pannier_model::{
+    AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, JobType, NodeId, NodeStatus, Plan, StopReason, TaskGroup,
+    TaskRunState, TaskState, fixtures,
+};
 use pannier_scheduler::budget::Permits;
 use pannier_state::Command;
 
@@ -26,8 +30,12 @@ struct Service {
 
 impl Service {
     fn new(max_parallel: u32, staging: Option<Staging>) -> Self {
+        Self::of_type(JobType::Service, max_parallel, staging)
+    }
+
+    fn of_type(job_type: JobType, max_parallel: u32, staging: Option<Staging>) -> Self {
         let mut state = State::default();
-        let mut job = Job { staging: staging.map(Into::into), ..fixtures::job("web", JobType::Service, 3) };
+        let mut job = Job { staging: staging.map(Into::into), ..fixtures::job("web", job_type, 3) };
         job.groups[0].update = Some(UpdateStrategy { max_parallel, ..UpdateStrategy::default() });
         let job = state.register(job, at(1));
         let mut service = Self { state, job, instances: Vec::new(), permits: Permits::new() };
@@ -76,6 +84,27 @@ impl Service {
     fn hold(&mut self, node: u128) {
         let hold = Some(Box::new(Hold::new("sale".into(), at(9_000))));
         self.state.must(Command::SetNodeHold { node: NodeId(node), hold, evaluations: Vec::new() });
+    }
+
+    fn set_status(&mut self, instance: usize, status: NodeStatus) {
+        let node = NodeId(instance as u128 + 1);
+        self.state.must(Command::SetNodeStatus { node, status, description: "".into(), evaluations: Vec::new(), at: at(150), event: None });
+    }
+
+    /// The instance's node goes down, and the scheduler gives the instance up.
+    fn lose(&mut self, instance: usize) {
+        self.set_status(instance, NodeStatus::Down);
+        let has_failed = self.state.allocation(self.instances[instance]).unwrap().is_client_terminal();
+        let reason = if has_failed { StopReason::Rescheduled } else { StopReason::NodeLost };
+        let stop = Stop {
+            alloc: self.instances[instance],
+            desired: AllocDesiredStatus::Stop,
+            description: reason.code().into(),
+            client_status: Some(AllocClientStatus::Lost),
+            follow_up_eval: None,
+            preempted_by: None,
+        };
+        self.state.execute(Plan { created_at: at(150), stops: vec![stop], ..Plan::default() });
     }
 
     fn ask(&mut self, action: &RestartAction) {
@@ -219,4 +248,75 @@ fn new_addresses_reach_a_held_node() {
     let mut service = Service::new(1, None);
     service.hold(1);
     assert_eq!(service.turns(&[0]), [0]);
+}
+
+#[test]
+fn a_pilot_that_is_lost_during_its_observation_proves_nothing() {
+    for has_failed in [false, true] {
+        let pilot = Stage { sites: vec![fixtures::node(3).name], observe: Duration::from_secs(600), ..Stage::named("pilot".into()) };
+        let mut system = Service::of_type(JobType::System, 20, Some(Staging { stages: vec![pilot], windows: Vec::new() }));
+        system.ask(&RestartAction::Start(RestartOptions::default()));
+        assert_eq!(system.orders(100), [2]);
+        system.report(2, AllocClientStatus::Running, 101);
+        assert_eq!(system.orders(120), NONE);
+        if has_failed {
+            system.report(2, AllocClientStatus::Failed, 130);
+            assert_eq!(system.orders(130), NONE);
+        }
+        system.lose(2);
+        assert!(needs_allocation(&system.state, &system.job, system.state.allocation(system.instances[2]).unwrap()));
+        if has_failed {
+            assert_eq!(system.orders(5_000), NONE);
+            assert_eq!(system.restart().wait, Some(Wait::Failure { alloc: system.instances[2], failure: Failure::Ended }));
+            system.ask(&RestartAction::Continue { may_promote: false });
+        }
+        assert_eq!(system.orders(5_000), NONE);
+        assert!(matches!(system.restart().wait, Some(Wait::Pilot { .. })));
+        system.ask(&RestartAction::Continue { may_promote: true });
+        assert_eq!(system.orders(5_001), [0]);
+    }
+}
+
+#[test]
+fn a_restart_stays_halted_when_the_failed_instance_is_lost() {
+    let mut system = Service::of_type(JobType::System, 1, None);
+    system.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(system.orders(100), [0]);
+    system.report(0, AllocClientStatus::Failed, 101);
+    system.lose(0);
+    assert_eq!(system.orders(200), NONE);
+    system.ask(&RestartAction::Continue { may_promote: false });
+    assert_eq!(system.orders(201), [1]);
+}
+
+#[test]
+fn the_last_batch_of_a_restart_for_a_template_is_judged() {
+    let mut system = Service::of_type(JobType::System, 20, None);
+    system.state.must(Write::put(Restart::new(system.job.key.clone(), Cause::Template, system.job.submit_time)).into());
+    let next = |system: &Service, second| templates::step(system.situation(second), &[]).restart.unwrap();
+    system.report(0, AllocClientStatus::Running, 101);
+    assert!(next(&system, 102).is_running());
+    assert!(!next(&system, 120).is_running());
+    system.report(0, AllocClientStatus::Failed, 103);
+    let halted = next(&system, 120);
+    assert_eq!(halted.wait, Some(Wait::Failure { alloc: system.instances[0], failure: Failure::Ended }));
+    system.state.must(Write::put(halted.clone()).into());
+    system.lose(0);
+    assert_eq!(next(&system, 200).wait, halted.wait);
+}
+
+#[test]
+fn a_restart_of_a_system_job_waits_for_a_node_that_was_already_away() {
+    let mut system = Service::of_type(JobType::System, 1, None);
+    system.report(2, AllocClientStatus::Unknown, 2);
+    system.set_status(2, NodeStatus::Down);
+    system.ask(&RestartAction::Start(RestartOptions { is_forced: true, ..RestartOptions::default() }));
+    assert_eq!(system.orders(200), [0, 1]);
+    system.report(0, AllocClientStatus::Running, 201);
+    system.report(1, AllocClientStatus::Running, 201);
+    assert_eq!(system.orders(220), NONE);
+    assert_eq!(system.restart().wait, Some(Wait::Node { node: fixtures::node(3).name }));
+    system.set_status(2, NodeStatus::Ready);
+    system.report(2, AllocClientStatus::Running, 2);
+    assert_eq!(system.orders(230), [2]);
 }

@@ -203,6 +203,11 @@ async fn explain(client: &Client, restart: &JobRestart) -> String {
             let remedy = if is_requested { "the cause" } else { "the variable or other data that the template reads" };
             lines.push(format!("Correct {remedy}. The restart goes on when that instance is healthy."));
             lines.push(format!("  `pannier alloc logs{} -stderr {}` shows its errors", namespace_flag(restart), short(&wait.alloc_id)));
+            let health = allocation.as_ref().and_then(|allocation| allocation.health.as_ref());
+            if health.is_some_and(|health| health.reason == "ended") {
+                let retry = format!("pannier job eval -force-reschedule{} {}", namespace_flag(restart), quoted(&restart.job_id));
+                lines.push(format!("  `{retry}` tries the instance again"));
+            }
         }
     } else if restart.is_running() {
         lines.push(format!("  `{}` follows it", command(restart, " -monitor")));
