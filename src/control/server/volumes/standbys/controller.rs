@@ -11,7 +11,7 @@ use tracing::warn;
 use super::assignment::{self, Wanted};
 use super::set::{Misfits, Set, Situation};
 use super::takeover::{self, Step};
-use super::{conversion, node_choice, readiness, status, switch};
+use super::{conversion, isolation, node_choice, readiness, status, switch};
 use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::volumes::moves::{self, stops};
 use crate::{Server, ServerError, downloads};
@@ -87,8 +87,14 @@ impl Controller for Standbys {
         }
         let sets = Set::all(&state);
         lock(&server.standbys).watch(&state, &sets, Instant::now());
+        let indispensable = server.indispensable_names();
         let mut result = Ok(());
         for set in &sets {
+            if let [only_server] = indispensable.as_slice()
+                && isolation::is_cut_off(&state, only_server, set.primary(), Timestamp::now())
+            {
+                lock(&server.standbys).record_isolation(set.standby.set, Instant::now());
+            }
             if let Some((step, command)) = blocking::in_place(|| self.decide(server, set)) {
                 result = result.and(Box::pin(take_step(server, set, step, command)).await);
             }

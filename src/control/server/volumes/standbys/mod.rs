@@ -13,6 +13,7 @@
 mod assignment;
 mod controller;
 mod conversion;
+mod isolation;
 mod node_choice;
 mod observed;
 mod promotion;

@@ -67,6 +67,8 @@ fn awaits_report(situation: &Situation<'_>, own: &StandbyNode) -> bool {
 
 fn readiness_of(situation: &Situation<'_>, own: &StandbyNode) -> Readiness {
     match own.readiness {
+        // Nothing may announce a failover that will not come.
+        _ if situation.seen.is_leader_cut_off => Readiness::Unknown,
         _ if !awaits_report(situation, own) => situation.readiness(own.node),
         Readiness::Unknown if situation.now.waited_since(own.assigned_at) < FIRST_REPORT => Readiness::NoCopy,
         stored => stored,
@@ -112,6 +114,8 @@ fn of_primary(situation: &Situation<'_>) -> Option<String> {
         Some("its node does not answer, and its failover is manual".to_owned())
     } else if set.standby.is_unleased {
         Some(format!("{name} does not answer, and has not heard that the failover is automatic now, so it still needs -force"))
+    } else if seen.is_leader_cut_off {
+        Some(format!("the only server hears no other machine, and may be cut off itself; if {name} is really off, use -force"))
     } else if takeover::awaits_boot(situation) && !has_last_copy {
         Some(format!(
             "{name} seems to reboot, and has newer data than its standby, so it gets {} to return",

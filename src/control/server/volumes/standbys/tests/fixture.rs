@@ -78,6 +78,7 @@ fn working_primary() -> Seen {
         phase_for: Duration::ZERO,
         unused_for: Duration::ZERO,
         has_just_failed: false,
+        is_leader_cut_off: false,
         unreachable: Vec::new(),
         standbys: Default::default(),
     }
