@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Breach, Violation};
 use crate::scenario::job_file::{OBSERVATION, PILOT, WINDOW_OPENS, release_of};
 use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct, job_key};
-use crate::tasks::Task;
+use crate::tasks::{MISTYPED, Task};
 use crate::world::{Episode, World, machine_of};
 use pannier_model::Allocation;
 
@@ -67,4 +67,21 @@ pub fn check_turn(world: &World, task: &Task) -> Option<Violation> {
     let has_pilot = app.kind == Kind::System && !world.episodes.iter().any(|episode| episode.act.is_drain() && episode.machine == PILOT);
     let is_early = app.has(Feature::Stages) && has_pilot && task.machine != PILOT && !world.instances(task.app).any(has_passed);
     is_early.then(|| Violation::of_task(Breach::StageSkipped, task, "starts before the pilot was observed"))
+}
+
+/// No pilot works with a mistyped secret, so no other machine may be restarted for it.
+pub fn check_secret(world: &World, task: &Task) -> Option<Violation> {
+    let app = world.app(task.app);
+    let is_mistyped = |task: &Task| task.secret.as_ref().is_some_and(|secret| secret.ends_with(MISTYPED));
+    if app.kind != Kind::System || !app.has(Feature::Stages) || task.machine == PILOT || !is_mistyped(task) {
+        return None;
+    }
+    // An instance that starts for any other reason reads the newest secret.
+    let has_other_reason = world.episodes.iter().any(|episode| match episode.act {
+        Act::Job(act) => episode.app == task.app && act != JobAct::MistypeSecret,
+        Act::Fault(_) => episode.fault_of(task.machine).is_some(),
+        Act::Node(_) => true,
+    });
+    let is_restart = world.instances(task.app).any(|earlier| earlier.allocation == task.allocation && !is_mistyped(earlier));
+    (is_restart && !has_other_reason).then(|| Violation::of_task(Breach::StageSkipped, task, "gets a secret that no pilot has passed"))
 }

@@ -142,6 +142,8 @@ pub fn check_start(world: &mut World, task: &Task) {
         confirmed::check_run,
         held::check_hold,
         held::check_turn,
+        held::check_secret,
+        whole::check_version,
         order::check_prestart,
         order::check_dependency,
         order::check_limit,

@@ -136,10 +136,8 @@ fn problem_of_service(world: &World, number: usize, job: &Job) -> Option<Violati
     if let Some(task) = working.iter().filter(|task| task.release != release_of(job)).nth(spared.min(app.tolerated_failures())) {
         return Some(Violation::of_task(Breach::MixedReleases, task, format_args!("is not replaced by release {}", release_of(job))));
     }
-    // The cluster cannot know that a disconnected machine is dead.
-    let awaits_dead_machine = |restart: &Restart| world.death().is_some() && matches!(restart.wait, Some(Wait::Node { .. }));
     let mut restarts = world.state.objects::<Restart>().filter(|restart| restart.job == job.key && restart.is_running());
-    if let Some(restart) = restarts.find(|restart| !awaits_dead_machine(restart)) {
+    if let Some(restart) = restarts.find(|restart| !awaits_dead_machine(world, restart)) {
         return violation(Breach::Unsettled, format!("its restart does not end: {:?}", restart.wait));
     }
     if world.death().is_none() && world.state.evaluations_of_job(&job.key).any(|evaluation| evaluation.status == EvalStatus::Blocked) {
@@ -147,6 +145,16 @@ fn problem_of_service(world: &World, number: usize, job: &Job) -> Option<Violati
     }
     let outdated = working.iter().find(|task| !app.has(Feature::Project) && task.secret != world.apps[number].requests.secret)?;
     Some(Violation::of_task(Breach::OldSecret, outdated, "does not get the new secret"))
+}
+
+/// The cluster cannot know that a disconnected machine is dead, or that its instance has failed for a cause of its own.
+fn awaits_dead_machine(world: &World, restart: &Restart) -> bool {
+    let Some(death) = world.death() else { return false };
+    match restart.wait {
+        Some(Wait::Node { .. }) => true,
+        Some(Wait::Failure { alloc, .. }) => world.state.allocation(alloc).is_some_and(|own| machine_of(own.node_id) == death.machine),
+        _ => false,
+    }
 }
 
 /// The current deployment, if it has failed although its release is good.

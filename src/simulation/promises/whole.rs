@@ -9,8 +9,8 @@ use super::{Breach, Violation};
 use crate::machine::Machine;
 use crate::scenario::job_file::{release_of, release_of_group};
 use crate::scenario::project::{WORKER, has_schedule, items_of, schedule_key, secret_of, variable_of};
-use crate::scenario::{Act, Behaviour, Feature, JobAct, job_key};
-use crate::tasks::Role;
+use crate::scenario::{Act, Behaviour, Feature, JobAct, NodeAct, job_key};
+use crate::tasks::{Role, Task};
 use crate::world::World;
 use pannier_model::Job;
 use pannier_model::project_release::{ProjectRelease, ReleaseCause, ReleaseFailure, ReleasePhase};
@@ -59,6 +59,23 @@ pub fn works(world: &World, app: usize) -> bool {
 pub fn has_met_fault(world: &World, release: usize) -> bool {
     let since = world.releases[release].requested_at.saturating_sub(AFTERMATH);
     world.episodes.iter().any(|episode| episode.act.is_fault() && episode.disturbs_until() > since)
+}
+
+/// Whether a fault has failed the migration of a project that did not run. There is no way back, and only `up` repeats a migration.
+pub fn has_failed_first_step(world: &World, app: usize, job: &Job) -> bool {
+    let has_failed = world.latest_record(app).is_some_and(|record| record.phase == ReleasePhase::Failed && record.base.jobs.is_empty());
+    has_failed && has_met_fault(world, release_of(job)) && world.state.steps(job).iter().any(|step| step.failed > 0)
+}
+
+/// Only a hold lets a version from before `down` start again.
+pub fn check_version(world: &World, task: &Task) -> Option<Violation> {
+    if !world.app(task.app).has(Feature::Project) || world.episodes.iter().any(|episode| episode.act == Act::Node(NodeAct::Hold)) {
+        return None;
+    }
+    let own = world.state.allocation(task.allocation)?;
+    let meanwhile = own.job.modify_index..own.create_index;
+    let was_stopped = world.state.job_versions(&own.job.key).iter().any(|job| job.stop && meanwhile.contains(&job.job_modify_index));
+    was_stopped.then(|| Violation::of_task(Breach::MixedReleases, task, "is of a version from before the stop of its project"))
 }
 
 /// Judges each ended release at once, because the owner replaces a bad one later.

@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use self::client::Client;
 use self::owner::Owner;
 use crate::executor::Executor;
+use crate::promises::whole;
 use crate::rng::Rng;
 use crate::scenario::job_file::release_of;
 use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NodeAct};
@@ -90,12 +91,13 @@ impl Users {
 fn needs_correction(world: &World, number: usize) -> bool {
     let app = world.app(number);
     let Some(job) = world.job(number).filter(|job| !job.stop) else { return false };
-    let is_deployed = world.deployment(number).is_some_and(|row| row.status.is_active());
+    // The deployment of a stable version only updates late nodes. It rightly waits while the instances on the others are broken.
+    let is_deployed = !job.stable && world.deployment(number).is_some_and(|row| row.status.is_active());
     let is_fresh = world.episodes_within(std::time::Duration::from_secs(10)).next().is_some();
     let release = release_of(job);
     let was_stable = world.state.job_versions(&job.key).iter().any(|version| version.stable && release_of(version) == release);
     match world.releases[release].behaviour {
-        Behaviour::Good => false,
+        Behaviour::Good => !is_fresh && whole::has_failed_first_step(world, number, job),
         _ if is_deployed || is_fresh => false,
         // `whole::check` has judged whether the project should have gone back.
         _ if app.has(Feature::Project) => world.latest_record(number).is_some_and(|record| !record.phase.is_open()),

@@ -206,6 +206,11 @@ impl Replacements<'_, '_> {
         }
         let has_ended = |row: &&Arc<Allocation>| row.is_terminal() && row.history.next.is_none() && !row.is_canary();
         let newest = self.allocations.iter().filter(has_ended).max_by_key(|row| (row.create_index, row.id))?;
+        // Nobody misses an instance whose job was stopped. Its version would start beside newer groups, with their variables and data.
+        let versions = self.context.view.job_versions(&self.context.job.key);
+        if versions.iter().any(|other| other.stop && other.job_modify_index > newest.job.modify_index) {
+            return None;
+        }
         self.spec_for(newest)
     }
 
