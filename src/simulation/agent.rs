@@ -46,6 +46,11 @@ pub fn server_id(machine: usize) -> u64 {
     machine as u64 + 1
 }
 
+/// The server and the node of an agent have one name. The leader tells by it that they share a machine.
+pub fn name_of(machine: usize) -> String {
+    format!("node-{machine}")
+}
+
 fn server_config(name: &str, seal_key: Arc<SealKey>) -> ServerConfig {
     ServerConfig {
         metrics: Arc::default(),
@@ -71,10 +76,11 @@ impl Agent {
     pub async fn run_server(self: Arc<Self>, setup: ServerSetup) {
         let machine = self.host.machine;
         let here = Address::Server(machine);
-        let name = here.to_string();
+        let address = here.to_string();
+        let name = name_of(machine);
         let network = self.host.context.network.clone();
         let config = RaftConfig {
-            address: name.clone(),
+            address: address.clone(),
             name: name.clone(),
             dialer: Some(Arc::new(move |address, _| network.dial(here, address))),
             formation: if machine == 0 { Formation::Alone } else { Formation::Join },
@@ -86,7 +92,7 @@ impl Agent {
         let server = self.server.get_or_init(|| Server::start(raft.clone(), server_config(&name, setup.seal_key), &mut tasks));
         server.connect_restarts(Arc::<FakeHost>::downgrade(&self.host));
         tokio::select! {
-            () = raft.keep_announced(&name, |_| (), || self.announce()) => {}
+            () = raft.keep_announced(&address, |_| (), || self.announce()) => {}
             error = raft.fatal() => panic!("the consensus of {here} has stopped: {error}"),
         }
     }
@@ -147,6 +153,6 @@ async fn admit(server: Arc<Server>, machine: usize) -> Result<(), RpcError> {
     if !server.raft().is_leader() {
         return Err(RpcError::NoLeader);
     }
-    let name = Address::Server(machine).to_string();
-    server.raft().add_server(server_id(machine), name.clone(), name).await.map_err(|error| RpcError::Failed(error.to_string()))
+    let address = Address::Server(machine).to_string();
+    server.raft().add_server(server_id(machine), address, name_of(machine)).await.map_err(|error| RpcError::Failed(error.to_string()))
 }

@@ -122,7 +122,7 @@ impl FakeHost {
             instances: (0..16).map(scanner).collect(),
         };
         NodeConfig {
-            name: Some(format!("node-{machine}").into()),
+            name: Some(crate::agent::name_of(machine).into()),
             datacenter: if machine + 1 == self.context.scenario.machines { "dc2" } else { "dc1" }.into(),
             meta: [("site".into(), format!("site-{machine}").into()), ("timezone".into(), "UTC".into())].into(),
             http_address: format!("{}:4646", ip_of(machine)).into(),
