@@ -3,8 +3,10 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::compose_up::{PROGRAMS, Project};
+use pannier_kit::containers::can_run;
 use pannier_kit::{TestAgent, program, signal};
 
 /// A task records its start, and exits if the file `broken` exists or its password is wrong. Its check passes only after that test, and
@@ -178,4 +180,29 @@ fn a_mistyped_variable_stops_only_one_instance() {
     web.agent.wait("the new password", || web.starts().iter().all(|starts| starts.ends_with("second\n")));
     web.agent.wait("the end of the condition", || !web.has_halted());
     assert_eq!(web.starts().iter().filter(|starts| starts.contains("wrong")).count(), 1);
+}
+
+#[test]
+fn the_restart_of_a_project_goes_on_when_its_command_is_killed() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    // The database ends only at the end of its grace period.
+    let slow = "trap 'echo stopping' TERM; echo started; while true; do sleep 1000 & wait; done";
+    let db = json!({"image": image, "command": ["sh", "-c", slow], "stop_grace_period": "5s"});
+    let web = json!({"image": image, "command": ["sh", "-c", "echo started; sleep 1000"], "stop_signal": "SIGKILL", "depends_on": ["db"]});
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"db": db, "web": web}}).to_string());
+    project.ok(&["up", "--wait"]);
+    let lines = |service: &str, word: &str| project.ok(&["logs", service]).matches(word).count();
+    project.agent.wait("both services", || lines("db", "started") == 1 && lines("web", "started") == 1);
+
+    let mut command = Command::new(program());
+    command.args(["compose", "-p", "shop", "restart"]).env("NOMAD_ADDR", project.agent.address());
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("the command");
+    project.agent.wait("the stop of the database", || lines("db", "stopping") > 0);
+    signal(child.id(), "KILL");
+    child.wait().expect("its end");
+    project.agent.wait("both restarts", || lines("db", "started") == 2 && lines("web", "started") == 2);
 }
