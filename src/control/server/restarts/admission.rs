@@ -124,6 +124,10 @@ fn lasting_halt(Situation { state, job, .. }: Situation<'_>, queue: &Queue, memb
         return None;
     }
     let failed = state.allocation(*alloc).filter(|failed| is_lost(failed) || state.is_suspect(failed))?;
+    // A newer version of the job has left nothing to restart.
+    if queue.waiting.is_empty() && failed.job.modify_index != job.job_modify_index {
+        return None;
+    }
     let slot = Slot::of(job, failed);
     let in_slot = members.iter().filter(|member| Slot::of(job, member.allocation) == slot);
     let newest = in_slot.max_by_key(|member| member.allocation.create_index)?;
@@ -143,8 +147,9 @@ fn members<'a>(Situation { state, job, permits, now }: Situation<'a>, restart: &
         let slot = Slot::of(job, allocation);
         let is_newest = newest.get(&slot) == Some(&allocation.id);
         let is_silent = state.is_suspect(allocation);
+        let has_slot = !job.stop && job.group(&slot.group).is_some_and(|group| slot.index < group.count);
         // Without its lost instances a stage would be empty, and the restart would pass over it.
-        let is_missed = is_lost(allocation) && (is_newest || (is_silent && allocation.modify_time >= restart.started_at));
+        let is_missed = has_slot && is_lost(allocation) && (is_newest || (is_silent && allocation.modify_time >= restart.started_at));
         let is_waiting = queue.waiting.contains(&allocation.id);
         let is_covered = job.group(&allocation.group).is_some() && (groups.is_empty() || groups.contains(&allocation.group));
         if (is_waiting || (is_covered && (allocation.is_current() || is_missed) && !judge.is_abandoned_canary(allocation)))

@@ -39,6 +39,8 @@ enum Refusal {
     NothingWaits(Text),
     #[error("the restart {0}; `pannier job restart -force` does not wait for that")]
     CannotPass(Wait),
+    #[error("the restart {0}; bring the node back, or purge it")]
+    NodeAway(Wait),
     #[error("a stage or a window needs the right to promote")]
     MayNotPromote,
 }
@@ -148,7 +150,8 @@ fn end_wait(state: &State, job: &Job, mut restart: Restart) -> Result<Restart, R
         }
         Some(Wait::Window { .. }) => restart.skips_windows = true,
         Some(Wait::Confirmation) | None => restart.batch_ended_at = None,
-        Some(wait @ (Wait::Hold { .. } | Wait::Node { .. } | Wait::Vacancy { .. })) => return Err(Refusal::CannotPass(wait)),
+        Some(wait @ Wait::Node { .. }) => return Err(Refusal::NodeAway(wait)),
+        Some(wait @ (Wait::Hold { .. } | Wait::Vacancy { .. })) => return Err(Refusal::CannotPass(wait)),
     }
     Ok(restart)
 }

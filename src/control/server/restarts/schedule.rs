@@ -141,13 +141,14 @@ impl<'a> Schedule<'a> {
         is_allowed || stage > self.open || (member.is_waiting && member.node.hold_at(self.now).is_some())
     }
 
-    /// Judges the instances that have started since the restart began. `None` if it need not wait for any of them.
+    /// Judges the instances with templates that have started since the restart began. `None` if it need not wait for any of them.
     pub fn unfinished(&self, job: &Job, members: &[Member<'_>]) -> Option<Delay> {
         let mut delay = None;
         for member in members.iter().filter(|member| !member.is_waiting && self.takes_part(member)) {
-            let is_lasting = job.group(&member.allocation.group).is_some_and(|group| !job.runs_to_end(group));
+            let Some(group) = job.group(&member.allocation.group) else { continue };
+            let has_templates = group.tasks.iter().any(|task| !task.templates.is_empty());
             let is_reached = member.is_restarting || member.allocation.last_start() >= self.restart.started_at;
-            if !is_lasting || !is_reached {
+            if job.runs_to_end(group) || !has_templates || !is_reached {
                 continue;
             }
             if is_starting(member) || matches!(member.health.verdict, Verdict::Failed(Failure::Suspended(_))) {

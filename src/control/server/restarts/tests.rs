@@ -9,6 +9,7 @@ use super::*;
 use pannier_model::fleet::{Hold, Stage, Staging};
 use pannier_model::plan::Stop;
 use pannier_model::policy::UpdateStrategy;
+use pannier_model::task::Template;
 use pannier_model::verdict::Failure;
 use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, JobType, NodeId, NodeStatus, Plan, StopReason, TaskGroup,
@@ -19,6 +20,23 @@ use pannier_state::Command;
 
 const fn at(seconds: i64) -> Timestamp {
     Timestamp(seconds * 1_000_000_000)
+}
+
+fn template() -> Template {
+    Template {
+        source: "".into(),
+        destination: "local/settings".into(),
+        data: "".into(),
+        change_mode: "restart".into(),
+        change_signal: "".into(),
+        perms: "0644".into(),
+        left_delimiter: "{{".into(),
+        right_delimiter: "}}".into(),
+        splay: Duration::ZERO,
+        env: false,
+        once: false,
+        error_on_missing_key: false,
+    }
 }
 
 struct Service {
@@ -295,6 +313,8 @@ fn the_last_batch_of_a_restart_for_a_template_is_judged() {
     system.state.must(Write::put(Restart::new(system.job.key.clone(), Cause::Template, system.job.submit_time)).into());
     let next = |system: &Service, second| templates::step(system.situation(second), &[]).restart.unwrap();
     system.report(0, AllocClientStatus::Running, 101);
+    assert!(!next(&system, 102).is_running(), "a group without templates takes no part");
+    Arc::make_mut(&mut system.job).groups[0].tasks[0].templates.push(template());
     assert!(next(&system, 102).is_running());
     assert!(!next(&system, 120).is_running());
     system.report(0, AllocClientStatus::Failed, 103);
@@ -303,6 +323,8 @@ fn the_last_batch_of_a_restart_for_a_template_is_judged() {
     system.state.must(Write::put(halted.clone()).into());
     system.lose(0);
     assert_eq!(next(&system, 200).wait, halted.wait);
+    system.job = system.state.register(Job { priority: 7, ..Job::clone(&system.job) }, at(1));
+    assert_eq!(next(&system, 200).wait, None);
 }
 
 #[test]

@@ -11,7 +11,7 @@ const TOGETHER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Whether the server hears no other machine, and has lost another one together with the primary.
 pub(super) fn is_cut_off(state: &State, only_server: &str, primary: NodeId, now: Timestamp) -> bool {
-    let Some(primary) = state.node(primary).filter(|node| *node.name != *only_server) else { return false };
+    let Some(primary) = state.node(primary).filter(|node| *node.name != *only_server && node.is_unreachable()) else { return false };
     let others = || state.nodes().filter(|node| *node.name != *only_server && node.id != primary.id);
     if others().any(|node| node.status == NodeStatus::Ready && !node.is_suspect) {
         return false;
