@@ -152,6 +152,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Silence", "created_at", 10),
     ("Skip", "DownloadFailed", 11),
     ("Standby", "is_unleased", 17),
+    ("Standby", "lacks_witness", 17),
     ("Standby", "shut_down_at", 17),
     ("StandbyReport", "AgentStops", 17),
     ("Standby", "switch", 17),

@@ -48,7 +48,7 @@ impl State {
     }
 
     /// Identifies the volume in a command.
-    pub(crate) fn volume_argument(&self, volume: &Volume) -> String {
+    pub fn volume_argument(&self, volume: &Volume) -> String {
         let has_twin = self.volumes_named(&volume.namespace, &volume.name).any(|other| other.id != volume.id && !other.is_deleted());
         if has_twin { volume.id.short() } else { quoted(&volume.name).into_owned() }
     }

@@ -12,6 +12,9 @@ use crate::world::{Episode, World, machine_of};
 /// A lease can end this long after the fault that has prevented its renewal.
 const AFTERMATH: Duration = Duration::from_secs(20);
 
+/// Without a fault, a keeper follows a change of its volume within this time.
+const DELIVERY_TIME: Duration = Duration::from_secs(5);
+
 pub fn check_suspension(world: &World, task: &Task) -> Option<Violation> {
     let app = world.app(task.app);
     if !app.has(Feature::Standby) || is_being_replaced(world, task) {
@@ -20,12 +23,25 @@ pub fn check_suspension(world: &World, task: &Task) -> Option<Violation> {
     if app.has(Feature::ManualFailover) {
         return Some(Violation::of_task(Breach::SuspendedWithoutCause, task, "is suspended, although its failover is manual"));
     }
+    if knows_standby_in_quorum(world, task) {
+        return Some(Violation::of_task(Breach::SuspendedWithoutCause, task, "is suspended, although the quorum needs its standby"));
+    }
     let is_disk_hung = recent_faults(world).any(|episode| episode.fault_of(task.machine) == Some(Fault::HungDisk));
     let is_isolated = was_offline(world, task.machine) || (lacks_leader(world, task.machine) && lacks_standby(world, task));
     if is_disk_hung || is_isolated {
         return None;
     }
     Some(Violation::of_task(Breach::SuspendedWithoutCause, task, "is suspended, although its machine could get a lease"))
+}
+
+/// Whether the quorum needs a standby, and no fault has kept the task's machine from hearing of that standby.
+fn knows_standby_in_quorum(world: &World, task: &Task) -> bool {
+    let Some(volume) = world.volume(task.app, task.instance).filter(|volume| machine_of(volume.node) == task.machine) else { return false };
+    let mut on_servers = volume.standby_nodes().filter(|standby| machine_of(standby.node) < world.servers);
+    let was_calm = |at: Duration| {
+        !world.episodes_since(at.saturating_sub(AFTERMATH)).any(|episode| episode.act.is_fault() && episode.from < at + DELIVERY_TIME)
+    };
+    world.servers < 3 && on_servers.any(|standby| was_calm(standby.assigned_at.since(crate::os::START_TIME)))
 }
 
 /// A restore ends the lease of the old data.

@@ -94,6 +94,10 @@ fn can_run(world: &World, app: usize, instance: u32) -> bool {
     let Some(volume) = world.volume(app, instance).filter(|volume| has_volume && machine_of(volume.node) == death.machine) else {
         return true;
     };
+    // A standby that the quorum needs takes over only by force.
+    if world.servers < 3 && volume.standby.as_ref().is_some_and(|standby| standby.is_unleased) {
+        return false;
+    }
     let history = world.volumes.get(&*volume.name).filter(|history| history.last_machine(world) == Some(death.machine));
     world.app(app).fails_over() && history.is_some_and(|history| history.has_usable_copy(world, app, death.from))
 }

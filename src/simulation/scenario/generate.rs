@@ -62,7 +62,7 @@ impl Scenario {
         scenario
     }
 
-    /// Makes some failovers manual, and cancels some switches.
+    /// Makes some failovers manual, cancels some switches, and leaves some sites only two machines.
     fn vary_standbys(&mut self, rng: &mut Rng) {
         for app in &mut self.apps {
             if app.has(Feature::Standby) && rng.per_mille(200) {
@@ -77,6 +77,11 @@ impl Scenario {
         }
         self.steps.extend(cancellations);
         self.steps.sort_by_key(|step| step.at);
+        // One machine must have room for everything.
+        let is_small = self.servers == 1 && self.apps.iter().all(|app| app.count == 1);
+        if is_small && self.apps.iter().any(|app| app.has(Feature::Standby)) && rng.per_mille(400) {
+            self.machines = 2;
+        }
     }
 }
 

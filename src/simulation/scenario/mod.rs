@@ -126,8 +126,8 @@ impl Scenario {
     }
 
     fn mistake(&self) -> Option<String> {
-        if !(3..=250).contains(&self.machines) || !(1..=self.machines).contains(&self.servers) {
-            return Some("a cluster has 3 to 250 machines, and at most one server on each".to_owned());
+        if !(2..=250).contains(&self.machines) || !(1..=self.machines).contains(&self.servers) {
+            return Some("a cluster has 2 to 250 machines, and at most one server on each".to_owned());
         }
         for (number, app) in self.apps.iter().enumerate() {
             if let Some(feature) = app.features.iter().find(|feature| !app.allows(**feature)) {

@@ -12,7 +12,7 @@ pub fn reduce(mut scenario: Scenario, mut fails: impl FnMut(&Scenario) -> bool) 
         }
     };
     attempt(&mut scenario, &|scenario| scenario.servers = 1);
-    attempt(&mut scenario, &|scenario| scenario.machines = 3);
+    attempt(&mut scenario, &|scenario| scenario.machines = scenario.machines.min(3));
     let mut length = scenario.steps.len() + 1;
     while length > 1 {
         length = length.div_ceil(3);

@@ -364,6 +364,7 @@ fn standbys_keep_their_bytes() {
         takeover: Some(Takeover { node: NodeId(2), started_at: Timestamp(8), kind: TakeoverKind::Forced }),
         failovers: vec![Failover { from: NodeId(3), from_name: "n3".into(), from_copy: 9, at: Timestamp(10), loss: Some(loss) }],
         is_unleased: true,
+        lacks_witness: true,
         shut_down_at: Some(Timestamp(11)),
         switch: Some(switch),
         ..Standby::new(StandbyPolicy::default(), VolumeId(1))

@@ -5,7 +5,7 @@ use super::volume_copies::about;
 use super::volumes::whole_seconds;
 use pannier_model::VolumeId;
 use pannier_model::condition::{Condition, ConditionKind};
-use pannier_model::standby::{Failover, LOSS_SHOWN, Loss};
+use pannier_model::standby::{Failover, LOSS_SHOWN, Loss, Readiness};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_state::State;
 use pannier_state::explanation::namespace_flag;
@@ -18,7 +18,13 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
         if let Some(problem) = &standby.problem
             && standby.set == volume.id
         {
-            let title = if standby.policy.copies == 0 { "has no snapshots" } else { "is not protected by a standby" };
+            let title = if standby.policy.copies == 0 {
+                "has no snapshots"
+            } else if standby.lacks_witness && volume.standby_nodes().any(|own| own.readiness == Readiness::Ready) {
+                "has no automatic failover"
+            } else {
+                "is not protected by a standby"
+            };
             found.add(about(state, volume, ConditionKind::StandbyFailing, title, problem, std::slice::from_ref(&status)));
         }
         let mut causes = Vec::new();

@@ -75,7 +75,8 @@ fn standby_warnings(state: &State, job: &Job, request: &VolumeRequest, policy: S
         warnings.push(match policy.failover {
             FailoverMode::Auto => format!(
                 "if the node of the volume {name} is away for {after}, a standby takes over. That loses the writes of about {interval}, and at \
-                 most of {max_lag}. A machine that is only cut off writes for {} more. A standby is no backup",
+                 most of {max_lag}. A machine that is only cut off writes for {} more. A standby on one of fewer than three servers \
+                 needs `volume failover -force`. A standby is no backup",
                 go_duration::format(LEASE)
             ),
             FailoverMode::Manual => format!(

@@ -185,11 +185,13 @@ fn standbys(volumes: &[HostVolume]) -> Judgement {
         let Some(standby) = volume.standby.as_ref().filter(|standby| standby.policy.copies != Some(0)) else {
             return (Verdict::Limited, format!("{name} has no standby, so its jobs are down while its node is: `pannier docs standby`"));
         };
-        if standby.copies.iter().any(StandbyCopy::can_take_over) && standby.problem.is_empty() {
+        let is_ready = standby.copies.iter().any(StandbyCopy::can_take_over);
+        if is_ready && standby.problem.is_empty() {
             return (Verdict::Fine, String::new());
         }
         let reason = if standby.problem.is_empty() { standby.summary() } else { standby.problem.clone() };
-        (Verdict::Broken, format!("the standby of {name} is not ready ({reason}): `pannier volume status {}`", arguments(volume)))
+        let fault = if is_ready && standby.unleased { "does not take over by itself" } else { "is not ready" };
+        (Verdict::Broken, format!("the standby of {name} {fault} ({reason}): `pannier volume status {}`", arguments(volume)))
     };
     let used: Vec<&HostVolume> = volumes.iter().filter(|volume| !volume.per_node && !volume.jobs.is_empty()).collect();
     let fine = if used.is_empty() { "no volume needs one" } else { "each volume in use has a current standby" };
@@ -305,6 +307,10 @@ mod tests {
         assert!(after(|all| all.health = Ok(AutopilotHealth::default())).starts_with("broken   quorum"));
         assert!(after(|all| all.volumes = Ok(vec![volume(&Value::Null)])).starts_with("limited  standbys"));
         assert!(after(|all| all.volumes = Ok(vec![volume(&standby("no-room"))])).starts_with("broken   standbys"));
+        let mut unleased = standby("ready");
+        unleased["Unleased"] = json!(true);
+        unleased["Problem"] = json!("its standby is also needed for the quorum");
+        assert!(standbys(&[volume(&unleased)]).1.contains("does not take over by itself"));
         let heartbeat = AlertChannel { kind: "heartbeat".into(), ..Default::default() };
         assert!(after(|all| all.channels = Ok(vec![heartbeat])).starts_with("broken   alert channel"));
         let short = NodeMaintenance { warnings: vec!["web.app runs with 2 of 3 instances".into()], ..Default::default() };

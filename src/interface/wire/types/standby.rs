@@ -148,7 +148,7 @@ impl VolumeStandby {
     pub fn force_warning(&self) -> Option<&'static str> {
         let is_manual = self.policy.failover.as_deref() == Some(FailoverMode::Manual.name());
         (is_manual || self.unleased).then_some(
-            "with a manual failover, a machine that is only cut off goes on writing until it hears of the failover. These writes stay \
+            "without automatic failover, a machine that is only cut off goes on writing until it hears of the failover. These writes stay \
              only there, so make sure that it is off",
         )
     }

@@ -155,7 +155,7 @@ impl HostVolume {
     pub fn awaits_standby(&self) -> bool {
         self.standby.as_ref().is_some_and(|standby| {
             // Servers of an earlier release do not say whether a failover is due.
-            let is_automatic = standby.policy.failover.as_deref() == Some("auto") && standby.problem.is_empty();
+            let is_automatic = standby.policy.failover.as_deref() == Some("auto") && !standby.unleased && standby.problem.is_empty();
             let has_copy = standby.copies.iter().any(super::standby::StandbyCopy::can_take_over);
             standby.failover_due || !standby.takeover.is_empty() || (self.state == "unavailable" && is_automatic && has_copy)
         })

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::standby::orders;
-use super::{Known, NodeVolumes, verify};
+use super::standby::{StandbyError, orders};
+use super::{Known, NodeVolumes, VolumeError, verify};
 use crate::alloc_runner::AllocRunnerHandle;
 use crate::config::NodeConfig;
 use crate::keeper::lease_file;
@@ -57,6 +57,17 @@ struct Obstacle {
     writer: Option<AllocRunnerHandle>,
 }
 
+/// Why a task cannot use the volumes that it has claimed. The text is that of its event.
+#[derive(Debug, thiserror::Error)]
+enum PrepareError {
+    #[error("Waiting for the volumes: {0}")]
+    Keeper(#[from] StandbyError),
+    #[error("Waiting for the volume {name}: {cause}")]
+    Disk { name: Text, cause: Box<VolumeError> },
+    #[error(transparent)]
+    Interrupted(#[from] std::io::Error),
+}
+
 impl User {
     fn new(volume: &Volume, assignment: &Assignment, request: &VolumeRequest) -> Self {
         let is_single_writer = is_exclusive(request, volume);
@@ -96,7 +107,7 @@ pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, task: &Task, r
                     shared.volumes.claimed.notify_one();
                     return claimed;
                 }
-                Err(reason) => Obstacle { reason, writer: None },
+                Err(error) => Obstacle { reason: error.to_string(), writer: None },
             },
             Err(obstacle) => obstacle,
         };
@@ -111,23 +122,27 @@ pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, task: &Task, r
     }
 }
 
-/// The last steps before a task may write. The error says what it waits for.
-async fn prepare(shared: &Arc<Shared>, assignment: &Assignment, run_dir: &Path, claimed: ClaimedVolumes) -> Result<ClaimedVolumes, String> {
+/// The last steps before a task may write.
+async fn prepare(
+    shared: &Arc<Shared>,
+    assignment: &Assignment,
+    run_dir: &Path,
+    claimed: ClaimedVolumes,
+) -> Result<ClaimedVolumes, PrepareError> {
     // The keeper freezes such a task for the snapshots of its volumes.
     if claimed.values().filter(|volume| volume.lease.is_some()).count() > 1 {
-        let announced = Box::pin(orders::announce_task(shared, assignment.allocation.id, run_dir)).await;
-        announced.map_err(|error| format!("Waiting for the volumes: {error}"))?;
+        Box::pin(orders::announce_task(shared, assignment.allocation.id, run_dir)).await?;
     }
     let shared = Arc::clone(shared);
     let assignment = assignment.clone();
-    blocking::run(move || check_disks(&shared, &assignment, &claimed).map(|()| claimed)).await.map_err(|error| error.to_string())?
+    blocking::run(move || check_disks(&shared, &assignment, &claimed).map(|()| claimed)).await?
 }
 
 /// A disk may have gone since the last periodic check. This also makes sure that a copy has its record before a task writes to it.
-fn check_disks(shared: &Shared, assignment: &Assignment, claimed: &ClaimedVolumes) -> Result<(), String> {
+fn check_disks(shared: &Shared, assignment: &Assignment, claimed: &ClaimedVolumes) -> Result<(), PrepareError> {
     for (label, request) in requests(assignment) {
         let name = request.source_of(assignment.allocation.index);
-        let wait = |error| format!("Waiting for the volume {name}: {error}");
+        let wait = |cause| PrepareError::Disk { name: name.clone(), cause: Box::new(cause) };
         let index = shared.volumes.known.borrow().index;
         let volume = shared.volumes.known.borrow().requested(assignment, request).cloned();
         let Some((volume, claimed)) = volume.zip(claimed.get(label)) else {

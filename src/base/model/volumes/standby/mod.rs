@@ -61,7 +61,7 @@ pub struct Standby {
     /// When the primary was last seen running while a standby had no contact with it, within [`UNPROTECTED_PRECISION`]. It tells a later
     /// leader an outdated copy from one that is only old because the whole site was off.
     pub unprotected_at: Option<Timestamp>,
-    /// The primary may be running its tasks without a lease, because the failover is manual, or was until just now. No automatic
+    /// The primary may be running its tasks without a lease, because [`Self::needs_force`] is true, or was until just now. No automatic
     /// failover starts meanwhile.
     #[serde(default)]
     pub is_unleased: bool,
@@ -71,6 +71,10 @@ pub struct Standby {
     /// The switch in progress, or the last one.
     #[serde(default)]
     pub switch: Option<Switch>,
+    /// The policy asks for an automatic failover, but the servers have no quorum without one of the standbys. Nobody could renew a lease
+    /// while that machine is away, and an only server cannot tell its own isolation from the primary's death.
+    #[serde(default)]
+    pub lacks_witness: bool,
 }
 
 /// Whether a standby can take over now.
@@ -116,6 +120,7 @@ impl Standby {
             is_unleased: false,
             shut_down_at: None,
             switch: None,
+            lacks_witness: false,
         }
     }
 
@@ -123,9 +128,14 @@ impl Standby {
         self.switch.as_ref().filter(|switch| switch.phase.is_active())
     }
 
+    /// Whether only an operator may replace a primary that does not answer.
+    pub fn needs_force(&self) -> bool {
+        self.policy.failover == FailoverMode::Manual || self.lacks_witness
+    }
+
     /// Whether the primary may run its tasks until it hears of a failover.
     pub fn waives_lease(&self) -> bool {
-        self.is_unleased && self.policy.failover == FailoverMode::Manual
+        self.is_unleased && self.needs_force()
     }
 
     /// Resets what came with [`Switch::SINCE`]. A write with any of it is refused while a server of an earlier release is in the cluster.
@@ -133,6 +143,7 @@ impl Standby {
         self.is_unleased = false;
         self.shut_down_at = None;
         self.switch = None;
+        self.lacks_witness = false;
         for standby in &mut self.nodes {
             standby.readiness = Readiness::Unknown;
         }

@@ -68,6 +68,7 @@ impl Wanted<'_> {
             problem: self.volumes[0].standby.as_ref().and_then(|standby| standby.problem.clone()),
             unprotected_at: stored().filter_map(|standby| standby.unprotected_at).max(),
             is_unleased: stored().any(|standby| standby.is_unleased),
+            lacks_witness: stored().any(|standby| standby.lacks_witness),
             shut_down_at: stored().filter_map(|standby| standby.shut_down_at).max(),
             switch: stored().find_map(|standby| standby.switch.clone()),
             ..Standby::new(self.policy, self.volumes[0].id)

@@ -11,7 +11,7 @@ use tracing::warn;
 use super::assignment::{self, Wanted};
 use super::set::{Misfits, Set, Situation};
 use super::takeover::{self, Step};
-use super::{conversion, isolation, node_choice, readiness, status, switch};
+use super::{conversion, node_choice, readiness, status, switch};
 use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::volumes::moves::{self, stops};
 use crate::{Server, ServerError, downloads};
@@ -87,14 +87,8 @@ impl Controller for Standbys {
         }
         let sets = Set::all(&state);
         lock(&server.standbys).watch(&state, &sets, Instant::now());
-        let indispensable = server.indispensable_names();
         let mut result = Ok(());
         for set in &sets {
-            if let [only_server] = indispensable.as_slice()
-                && isolation::is_cut_off(&state, only_server, set.primary(), Timestamp::now())
-            {
-                lock(&server.standbys).record_isolation(set.standby.set, Instant::now());
-            }
             if let Some((step, command)) = blocking::in_place(|| self.decide(server, set)) {
                 result = result.and(Box::pin(take_step(server, set, step, command)).await);
             }
@@ -159,8 +153,10 @@ impl Standbys {
         let now = Timestamp::now();
         let seen = lock(&server.standbys).of(set, Instant::now());
         let stores_switches = self.stores_switches;
-        let next_step =
-            |misfits: &Misfits| takeover::next_step(&Situation { state: &state, set, seen: &seen, misfits, stores_switches, now });
+        let indispensable = &server.indispensable_names();
+        let next_step = |misfits: &Misfits| {
+            takeover::next_step(&Situation { state: &state, set, seen: &seen, misfits, indispensable, stores_switches, now })
+        };
         let cache = self.caches.entry((set.standby.set, set.primary())).or_default();
         let due = next_step(&cache.misfits);
         let is_outdated = cache.fitted_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL);
@@ -199,11 +195,13 @@ impl Standbys {
         let set = Set { volumes: wanted.volumes.clone(), standby: &stored };
         let seen = lock(&server.standbys).of(&set, Instant::now());
         let cache = self.caches.entry((stored.set, set.primary())).or_default();
-        let situation = Situation { state, set: &set, seen: &seen, misfits: &cache.misfits, stores_switches: self.stores_switches, now };
+        let indispensable = &server.indispensable_names();
+        let situation =
+            Situation { state, set: &set, seen: &seen, misfits: &cache.misfits, indispensable, stores_switches: self.stores_switches, now };
         let mut chosen = stored.clone();
         let is_due = cache.searched_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL);
         if assignment::is_settled(state, &set.volumes) && (is_due || wanted.has_changed()) {
-            let choice = node_choice::choose(&situation, &server.indispensable_names());
+            let choice = node_choice::choose(&situation);
             chosen.nodes = choice.nodes;
             cache.shortage = choice.shortage;
             cache.searched_at = Some(Instant::now());

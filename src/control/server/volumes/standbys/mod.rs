@@ -13,7 +13,6 @@
 mod assignment;
 mod controller;
 mod conversion;
-mod isolation;
 mod node_choice;
 mod observed;
 mod promotion;
@@ -134,6 +133,7 @@ impl Server {
     /// Proposes a decision about the set of a volume. It is made again if another write comes in between.
     async fn change_set(&self, id: VolumeId, decide: &(dyn Fn(&Situation<'_>) -> Decision + Sync)) -> Result<u64, ServerError> {
         let stores_switches = self.stores_switches().await;
+        let indispensable = &self.indispensable_names();
         let mut attempt = 1;
         loop {
             let state = self.store().load();
@@ -144,7 +144,7 @@ impl Server {
                 let seen = lock(&self.standbys).of(&set, Instant::now());
                 // A node that shuts down repeats its request many times during the takeover.
                 let misfits = if seen.is_leaving && volume.is_held { Misfits::new() } else { readiness::misfits(&state, &set, now) };
-                decide(&Situation { state: &state, set: &set, seen: &seen, misfits: &misfits, stores_switches, now })
+                decide(&Situation { state: &state, set: &set, seen: &seen, misfits: &misfits, indispensable, stores_switches, now })
             });
             let Some(command) = decision.map_err(refused)? else { return Ok(state.index()) };
             match Box::pin(self.propose(command)).await {
@@ -166,7 +166,7 @@ impl Server {
         seen.standbys.into_iter().map(|(node, standby)| (node, standby.copy)).collect()
     }
 
-    /// The nodes without which the servers have no quorum. As a standby, such a node would stop the tasks whenever it is away.
+    /// The nodes without which the servers have no quorum.
     fn indispensable_names(&self) -> Vec<String> {
         let voters: Vec<String> = self.raft().members().into_iter().filter(|member| member.voter).map(|member| member.name).collect();
         if voters.len() < 3 { voters } else { Vec::new() }

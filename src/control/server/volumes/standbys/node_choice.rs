@@ -23,24 +23,27 @@ pub(super) struct Choice {
     pub shortage: Option<String>,
 }
 
-/// `indispensable` names the nodes without which the servers have no quorum.
-pub(super) fn choose(situation: &Situation<'_>, indispensable: &[String]) -> Choice {
+pub(super) fn choose(situation: &Situation<'_>) -> Choice {
     let Situation { state, set, now, .. } = *situation;
     let wanted = set.standby.policy.copies as usize;
     let mut nodes = kept(situation);
     if wanted == 0 || unsuitable(state, &set.volumes).is_some() {
         return Choice { nodes, shortage: None };
     }
-    let staying = nodes.iter().filter(|own| !needs_successor(situation, own)).count();
+    let working = nodes.iter().filter(|own| !needs_successor(situation, own)).count();
+    let staying = nodes.iter().filter(|own| is_lasting(situation, own)).count();
     // A successor may turn out to be no better, for example without an imported image. The data must not spread to all nodes then.
     let eligible = nodes.iter().filter(|own| state.node(own.node).is_some_and(|node| node.is_placeable())).count();
     let goal = nodes.len() + wanted.saturating_sub(staying).min((2 * wanted).saturating_sub(eligible));
     let generations = set.volumes.iter().map(|volume| state.last_generation(volume));
     let mut number = generations.chain(set.standby.nodes.iter().map(|own| own.number)).fold(0, u32::max);
     let mut first_reason = None;
-    for node in candidates(situation, &nodes, indispensable) {
+    for node in candidates(situation, &nodes) {
         if nodes.len() >= goal {
             break;
+        }
+        if working >= wanted && situation.is_indispensable(node.id) {
+            continue;
         }
         let misfit = || check_target(state, &set.volumes, node, now).err().map(|error| error.to_string());
         if let Some(reason) = lack_of(node).map(str::to_owned).or_else(misfit) {
@@ -54,7 +57,7 @@ pub(super) fn choose(situation: &Situation<'_>, indispensable: &[String]) -> Cho
     let shortage = if nodes.len() < wanted {
         Some(first_reason.unwrap_or_else(|| "no other node is ready and eligible".to_owned()))
     } else {
-        nodes.iter().find_map(|own| drawback(situation, state.node(own.node)?, indispensable))
+        nodes.iter().find_map(|own| drawback(state.node(own.node)?))
     };
     Choice { nodes, shortage }
 }
@@ -63,18 +66,8 @@ fn lack_of(node: &Node) -> Option<&str> {
     if node.is_metered { Some("it has a metered link") } else { btrfs_problem(node) }
 }
 
-fn is_among(node: &Node, names: &[String]) -> bool {
-    names.iter().any(|name| **name == *node.name)
-}
-
-fn drawback(situation: &Situation<'_>, node: &Node, indispensable: &[String]) -> Option<String> {
-    let name = &node.name;
-    if let Some(lack) = lack_of(node) {
-        return Some(format!("its standby {name} is not suitable: {lack}"));
-    }
-    (is_among(node, indispensable) && !situation.set.standby.waives_lease()).then(|| {
-        format!("its standby {name} is also needed for the quorum, so the volume's tasks stop while it is away; use three servers")
-    })
+fn drawback(node: &Node) -> Option<String> {
+    Some(format!("its standby {} is not suitable: {}", node.name, lack_of(node)?))
 }
 
 /// The current standbys that stay.
@@ -84,7 +77,7 @@ fn kept(situation: &Situation<'_>) -> Vec<StandbyNode> {
     let mut nodes = set.standby.nodes.clone();
     nodes.retain(|own| state.node(own.node).is_some() && !is_number_taken(situation, own));
     let is_sound = |own: &StandbyNode| {
-        situation.readiness(own.node) == Readiness::Ready && !situation.is_downloading(own.node) && !needs_successor(situation, own)
+        situation.readiness(own.node) == Readiness::Ready && !situation.is_downloading(own.node) && is_lasting(situation, own)
     };
     let sound: Vec<_> = nodes.iter().copied().filter(is_sound).take(wanted).collect();
     // A switch needs both of its nodes. While the primary is silent, any standby may have the newest data.
@@ -98,6 +91,20 @@ fn is_number_taken(situation: &Situation<'_>, own: &StandbyNode) -> bool {
     let mut copies = volumes.iter().flat_map(|volume| situation.state.copies_of_volume(volume.id));
     volumes.iter().any(|volume| volume.copy == own.number)
         || copies.any(|listed| listed.list.node == own.node && listed.copy.number == own.number && !listed.copy.is_received())
+}
+
+fn is_lasting(situation: &Situation<'_>, own: &StandbyNode) -> bool {
+    !needs_successor(situation, own) && !should_be_witness(situation, own)
+}
+
+/// Whether the standby is needed for the quorum, and another node in its place would make the failover automatic.
+fn should_be_witness(situation: &Situation<'_>, own: &StandbyNode) -> bool {
+    let Situation { state, set, .. } = *situation;
+    if !situation.prevents_automatic_failover(own.node) || situation.is_indispensable(set.primary()) {
+        return false;
+    }
+    let others = state.nodes().filter(|node| node.id != set.primary() && !situation.is_indispensable(node.id));
+    others.filter(|node| node.is_placeable() && lack_of(node).is_none()).count() >= set.standby.policy.copies as usize
 }
 
 fn needs_successor(situation: &Situation<'_>, own: &StandbyNode) -> bool {
@@ -116,7 +123,7 @@ fn needs_successor(situation: &Situation<'_>, own: &StandbyNode) -> bool {
 }
 
 /// The nodes that could become a standby, the best one first.
-fn candidates<'a>(situation: &Situation<'a>, chosen: &[StandbyNode], indispensable: &[String]) -> Vec<&'a Arc<Node>> {
+fn candidates<'a>(situation: &Situation<'a>, chosen: &[StandbyNode]) -> Vec<&'a Arc<Node>> {
     let state = situation.state;
     let Some(primary) = situation.primary() else { return Vec::new() };
     let mut nodes: Vec<_> = state.nodes().filter(|node| node.is_placeable() && !node.is_suspect).collect();
@@ -125,7 +132,7 @@ fn candidates<'a>(situation: &Situation<'a>, chosen: &[StandbyNode], indispensab
         let free = node.resources.available().disk.0.saturating_sub(state.usage_of(node.id).map_or(0, |usage| usage.requested.disk.0));
         (
             lack_of(node).is_some(),
-            is_among(node, indispensable),
+            situation.is_indispensable(node.id),
             node.datacenter != primary.datacenter,
             state.standby_volumes(node.id).count(),
             Reverse(free),

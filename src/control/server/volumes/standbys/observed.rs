@@ -21,9 +21,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A standby that has heard of the primary within this time is in contact with it.
 const CONTACT_WITHIN: Duration = Duration::from_secs(4);
 
-/// After a leader was cut off, a primary has this long to reach it again.
-const RECONNECTION: Duration = Duration::from_secs(20);
-
 #[derive(Default)]
 pub(crate) struct Observed {
     primaries: BTreeMap<VolumeId, Primary>,
@@ -79,7 +76,6 @@ struct SetEvents {
     request_to_standby: Option<Instant>,
     leaving: Option<Instant>,
     failure: Option<Instant>,
-    isolation: Option<Instant>,
 }
 
 /// What is known about one set now.
@@ -104,8 +100,6 @@ pub(super) struct Seen {
     pub phase_for: Duration,
     pub unused_for: Duration,
     pub has_just_failed: bool,
-    /// The primary's silence may be the leader's own fault.
-    pub is_leader_cut_off: bool,
     /// The standbys that the primary cannot reach directly.
     pub unreachable: Vec<NodeId>,
     /// The current standbys that have a fresh report.
@@ -252,10 +246,6 @@ impl Observed {
         self.sets.entry(set).or_default().failure = Some(now);
     }
 
-    pub(super) fn record_isolation(&mut self, set: VolumeId, now: Instant) {
-        self.sets.entry(set).or_default().isolation = Some(now);
-    }
-
     pub(super) fn of(&self, set: &Set<'_>, now: Instant) -> Seen {
         let primaries: Vec<_> =
             set.volumes.iter().map(|volume| self.primaries.get(&volume.id).filter(|known| known.generation.is_some())).collect();
@@ -285,7 +275,6 @@ impl Observed {
             phase_for: least(|primary| Some(primary.phase_since)),
             unused_for: least(|primary| primary.unused_since),
             has_just_failed: events.failure.is_some_and(|at| now - at < RETRY_AFTER),
-            is_leader_cut_off: events.isolation.is_some_and(|at| now - at < RECONNECTION),
             unreachable: primaries.iter().flatten().flat_map(|primary| primary.request.unreachable.clone()).collect(),
             standbys,
         }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::set::Situation;
 use pannier_model::standby::{
-    CopyDefect, CopyStatus, Failover, FailoverMode, LOSS_SHOWN, Loss, LossEnd, Readiness, StandbyNode, SwitchPhase, Takeover, TakeoverKind,
-    has_keeper, lease_of,
+    CopyDefect, CopyStatus, Failover, LOSS_SHOWN, Loss, LossEnd, Readiness, StandbyNode, SwitchPhase, Takeover, TakeoverKind, has_keeper,
+    lease_of,
 };
 use pannier_model::volume::VolumeStatus;
 use pannier_state::Command;
@@ -68,7 +68,8 @@ pub(super) fn write(situation: &Situation<'_>, takeover: Takeover, copy: &CopySt
         standby.problem = None;
         standby.unprotected_at = None;
         standby.shut_down_at = None;
-        standby.is_unleased = standby.policy.failover == FailoverMode::Manual;
+        standby.lacks_witness = standby.nodes.iter().any(|own| situation.prevents_automatic_failover(own.node));
+        standby.is_unleased = standby.needs_force();
 
         // The node reports the new path. With a status that has none, it makes the volume.
         volume.status = match is_copied {

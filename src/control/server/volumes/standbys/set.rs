@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::observed::Seen;
-use pannier_model::standby::{CopyStatus, Standby, Switch, Takeover, UNPROTECTED_PRECISION};
+use pannier_model::standby::{CopyStatus, FailoverMode, Standby, Switch, Takeover, UNPROTECTED_PRECISION};
 use pannier_model::volume::VolumeOperation;
 use pannier_model::{Node, NodeId, NodeStatus, Text, Volume, VolumeId};
 use pannier_state::objects::Write;
@@ -32,6 +32,8 @@ pub(super) struct Situation<'a> {
     pub set: &'a Set<'a>,
     pub seen: &'a Seen,
     pub misfits: &'a Misfits,
+    /// The names of the nodes without which the servers have no quorum.
+    pub indispensable: &'a [String],
     /// Whether all servers understand [`Switch::SINCE`].
     pub stores_switches: bool,
     pub now: Timestamp,
@@ -91,6 +93,15 @@ impl<'a> Situation<'a> {
 
     pub fn name_of(&self, node: NodeId) -> Text {
         self.state.node(node).map_or_else(|| node.short().into(), |node| node.name.clone())
+    }
+
+    pub fn is_indispensable(&self, node: NodeId) -> bool {
+        self.state.node(node).is_some_and(|node| self.indispensable.iter().any(|name| **name == *node.name))
+    }
+
+    /// Whether a standby on this node prevents the automatic failover that the policy asks for. See [`Standby::lacks_witness`].
+    pub fn prevents_automatic_failover(&self, node: NodeId) -> bool {
+        self.set.standby.policy.failover == FailoverMode::Auto && self.is_indispensable(node)
     }
 
     /// Like [`Set::write`], without what a server could not read.

@@ -8,6 +8,7 @@ use super::set::Situation;
 use super::{conversion, promotion, switch, takeover};
 use pannier_model::Text;
 use pannier_model::standby::{BOOT_TIME, FailoverMode, Readiness, Standby, StandbyNode, SwitchPhase, UNPROTECTED_PRECISION, has_keeper};
+use pannier_state::explanation::namespace_flag;
 use pannier_util::go_duration;
 
 /// A new leader or a new standby has had its first report after this time.
@@ -24,7 +25,8 @@ const TEXT_KEPT: Duration = Duration::from_secs(30);
 pub(super) fn updated(situation: &Situation<'_>, shortage: Option<String>, unchanged_for: Duration) -> Standby {
     let Situation { set, now, .. } = *situation;
     let mut standby = set.standby.clone();
-    standby.is_unleased = is_unleased(situation);
+    standby.lacks_witness = standby_in_quorum(situation).is_some();
+    standby.is_unleased = standby.needs_force() || stays_unleased(situation);
     if runs_unprotected(situation) && standby.unprotected_at.is_none_or(|at| now.waited_since(at) >= UNPROTECTED_PRECISION) {
         standby.unprotected_at = Some(now);
     }
@@ -43,11 +45,15 @@ pub(super) fn updated(situation: &Situation<'_>, shortage: Option<String>, uncha
     standby
 }
 
-fn is_unleased(situation: &Situation<'_>) -> bool {
+/// The name of a standby that prevents an automatic failover, because the quorum needs it.
+fn standby_in_quorum(situation: &Situation<'_>) -> Option<Text> {
+    let node = situation.set.standby_ids().find(|node| situation.prevents_automatic_failover(*node))?;
+    Some(situation.name_of(node))
+}
+
+/// Whether the primary has yet to confirm that its lease is no longer waived.
+fn stays_unleased(situation: &Situation<'_>) -> bool {
     let Situation { set, seen, .. } = *situation;
-    if set.standby.policy.failover == FailoverMode::Manual {
-        return true;
-    }
     let is_stored = set.volumes.iter().filter_map(|volume| volume.standby.as_ref()).all(|stored| !stored.waives_lease());
     let needs_lease = (is_stored && seen.is_followed) || situation.primary().is_some_and(|node| !has_keeper(node));
     set.standby.is_unleased && !needs_lease
@@ -67,8 +73,6 @@ fn awaits_report(situation: &Situation<'_>, own: &StandbyNode) -> bool {
 
 fn readiness_of(situation: &Situation<'_>, own: &StandbyNode) -> Readiness {
     match own.readiness {
-        // Nothing may announce a failover that will not come.
-        _ if situation.seen.is_leader_cut_off => Readiness::Unknown,
         _ if !awaits_report(situation, own) => situation.readiness(own.node),
         Readiness::Unknown if situation.now.waited_since(own.assigned_at) < FIRST_REPORT => Readiness::NoCopy,
         stored => stored,
@@ -88,7 +92,31 @@ fn problem(situation: &Situation<'_>, nodes: &[StandbyNode], shortage: Option<St
     if !causes.is_empty() {
         return Some(causes.join("; ").into());
     }
-    of_blocked_leases(situation).or(shortage).or_else(|| of_blocked_copies(situation)).map(Text::from)
+    let drawback = of_blocked_leases(situation).or(shortage).or_else(|| of_blocked_copies(situation));
+    let drawbacks: Vec<_> = drawback.into_iter().chain(of_quorum(situation)).collect();
+    (!drawbacks.is_empty()).then(|| drawbacks.join("; ").into())
+}
+
+fn force_command(situation: &Situation<'_>) -> String {
+    let volume = situation.set.volumes[0];
+    format!("pannier volume failover -force{} {}", namespace_flag(&volume.namespace), situation.state.volume_argument(volume))
+}
+
+fn of_quorum(situation: &Situation<'_>) -> Option<String> {
+    let standby = standby_in_quorum(situation)?;
+    let primary = situation.name_of(situation.set.primary());
+    let effect = if !situation.stores_switches {
+        "the volume's tasks stop while it is away; use three servers".to_owned()
+    } else if situation.is_indispensable(situation.set.primary()) {
+        format!("the failover is not automatic. Without {primary} there is no quorum to force it either; use three servers")
+    } else {
+        format!(
+            "the failover is not automatic. If {primary} dies, run `{}`. It becomes automatic with three servers, or once a node that \
+             is no server has replaced this standby",
+            force_command(situation)
+        )
+    };
+    Some(format!("its standby {standby} is also needed for the quorum, so {effect}"))
 }
 
 fn of_standbys(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
@@ -112,10 +140,14 @@ fn of_primary(situation: &Situation<'_>) -> Option<String> {
         Some(format!("the agent of {name} does not answer, but the volume stays there, because its machine still works; start the agent"))
     } else if set.standby.policy.failover == FailoverMode::Manual {
         Some("its node does not answer, and its failover is manual".to_owned())
+    } else if set.standby.lacks_witness {
+        Some(format!(
+            "{name} does not answer, and may still run the tasks. The failover is not automatic, because a standby is needed for the \
+             quorum. Make sure that {name} is off, and run `{}`",
+            force_command(situation)
+        ))
     } else if set.standby.is_unleased {
         Some(format!("{name} does not answer, and has not heard that the failover is automatic now, so it still needs -force"))
-    } else if seen.is_leader_cut_off {
-        Some(format!("the only server hears no other machine, and may be cut off itself; if {name} is really off, use -force"))
     } else if takeover::awaits_boot(situation) && !has_last_copy {
         Some(format!(
             "{name} seems to reboot, and has newer data than its standby, so it gets {} to return",

@@ -67,7 +67,7 @@ fn begin_automatic(situation: &Situation<'_>) -> Option<(Step, Command)> {
     let Situation { set, seen, now, .. } = *situation;
     let is_silent = seen.silence >= set.standby.policy.failover_after && !seen.is_alive() && !seen.is_leaving;
     let is_automatic = set.standby.policy.failover == FailoverMode::Auto && !set.standby.is_unleased;
-    if !is_silent || !is_automatic || seen.is_leader_cut_off || situation.obstacle().is_some() {
+    if !is_silent || !is_automatic || situation.obstacle().is_some() {
         return None;
     }
     let node = situation.ranked().into_iter().find(|node| may_replace_silent_primary(situation, *node))?;

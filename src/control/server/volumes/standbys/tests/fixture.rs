@@ -32,6 +32,7 @@ const START: Timestamp = Timestamp(1);
 pub(super) struct Site {
     pub state: State,
     pub seen: Seen,
+    pub indispensable: Vec<String>,
     pub stores_switches: bool,
     pub now: Timestamp,
     /// The newest one.
@@ -78,7 +79,6 @@ fn working_primary() -> Seen {
         phase_for: Duration::ZERO,
         unused_for: Duration::ZERO,
         has_just_failed: false,
-        is_leader_cut_off: false,
         unreachable: Vec::new(),
         standbys: Default::default(),
     }
@@ -114,8 +114,14 @@ fn initial_state() -> State {
 
 impl Site {
     pub fn new() -> Self {
-        let mut site =
-            Self { state: initial_state(), seen: working_primary(), stores_switches: true, now: START + 60 * MINUTE, instance: AllocId(0) };
+        let mut site = Self {
+            state: initial_state(),
+            seen: working_primary(),
+            indispensable: Vec::new(),
+            stores_switches: true,
+            now: START + 60 * MINUTE,
+            instance: AllocId(0),
+        };
         site.start_instance(AllocClientStatus::Running);
         site.finish_downloads(&DownloadStatus::Complete);
         site.report_copy(STANDBY);
@@ -206,6 +212,7 @@ impl Site {
             set: &set,
             seen: &self.seen,
             misfits: &misfits,
+            indispensable: &self.indispensable,
             stores_switches: self.stores_switches,
             now: self.now,
         })

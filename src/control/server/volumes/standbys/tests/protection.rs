@@ -31,8 +31,8 @@ fn site_with(readiness: Readiness) -> Site {
     site
 }
 
-fn choose(site: &mut Site) -> Vec<NodeId> {
-    let choice = site.decide(|situation| node_choice::choose(situation, &[]));
+pub(super) fn choose(site: &mut Site) -> Vec<NodeId> {
+    let choice = site.decide(node_choice::choose);
     site.change(|standby| standby.nodes = choice.nodes);
     site.standby().nodes.iter().map(|standby| standby.node).collect()
 }
