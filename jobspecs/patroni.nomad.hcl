@@ -49,7 +49,8 @@ job "patroni" {
       port "api" {}
     }
 
-    # A replica fails this check, which is no fault.
+    # A replica fails this check, which is no fault. The timeout is long, because one late answer of a busy primary would leave the
+    # name without an address.
     service {
       name = "postgres"
       port = "sql"
@@ -59,7 +60,7 @@ job "patroni" {
         port      = "api"
         path      = "/primary"
         interval  = "1s"
-        timeout   = "1s"
+        timeout   = "5s"
         on_update = "ignore"
       }
     }
@@ -73,7 +74,7 @@ job "patroni" {
         port     = "api"
         path     = "/health"
         interval = "2s"
-        timeout  = "2s"
+        timeout  = "5s"
       }
     }
 

@@ -12,7 +12,7 @@ fn no_confirmed_transaction_is_lost_with_the_primary_and_the_keys_belong_to_the_
     let Some(mut site) = Patroni::start("patroni") else { return };
     let client = site.writer(PORT);
     client.wait_acknowledged(5);
-    let old = site.primary().expect("a primary");
+    let old = site.primary();
     let stored = || site.connection(PORT)("select rolpassword from pg_authid where rolname = 'replicator'");
     let before = stored();
     site.cluster
@@ -20,12 +20,12 @@ fn no_confirmed_transaction_is_lost_with_the_primary_and_the_keys_belong_to_the_
     assert!(comes_true_within(Duration::from_secs(60), || stored().is_some_and(|now| Some(now) != before)), "{}", site.logs());
     client.wait_acknowledged(5);
     site.cluster.cut_power(&old);
-    assert!(comes_true_within(Duration::from_secs(120), || site.primary().is_some_and(|new| new != old)), "{}", site.logs());
+    site.wait_for_successor(&old);
     client.wait_acknowledged(5);
     site.cluster.start(&old);
     site.wait_for_replicas();
 
-    let primary = site.primary().expect("a primary");
+    let primary = site.primary();
     site.cluster.wait("healthy servers", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
     assert!(site.cluster.cli(&old, &["node", "maintenance", &primary]).contains("can be switched off"));
     client.wait_acknowledged(5);
