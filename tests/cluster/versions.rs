@@ -342,7 +342,8 @@ fn install(cluster: &mut Cluster, program: &Path) {
 
 /// The program of a release that does not know a name which the agents use.
 fn with_another_name(program: &[u8], name: &[u8]) -> Vec<u8> {
-    let places: Vec<usize> = program.windows(name.len()).enumerate().filter(|(_, text)| *text == name).map(|(at, _)| at).collect();
+    // A loop in this unoptimised crate would take minutes on a busy machine.
+    let places: Vec<usize> = memchr::memmem::find_iter(program, name).collect();
     let mut program = program.to_vec();
     places.iter().for_each(|at| program[*at].make_ascii_uppercase());
     program

@@ -308,6 +308,8 @@ impl Cluster {
     pub fn cli_refused(&self, name: &str, arguments: &[&str]) -> String {
         let output = crash::output(self.agent(name).within(program()).args(arguments));
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
+        // A command may give its reason on the standard output. This line is only shown if the test fails.
+        eprintln!("{arguments:?} ended ({}): {}", output.status, String::from_utf8_lossy(&output.stdout));
         assert!(!output.status.success(), "{arguments:?}: {text}");
         text
     }
