@@ -113,7 +113,14 @@ async fn status(run_dir: &Path, command: Command) -> io::Result<(i32, Option<Exi
 
 /// Treats an unreadable record as missing. The machine crashed before it was synced, or the disk is damaged.
 fn read<T: serde::de::DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T> {
-    record::read(run_dir, name).inspect_err(|error| tracing::error!(?run_dir, name, "a record is unreadable: {error}")).ok().flatten()
+    record::read(run_dir, name).unwrap_or_else(|error| {
+        if error.kind() == io::ErrorKind::UnexpectedEof {
+            tracing::info!(?run_dir, name, "ignoring an incomplete record of a task, which is normal after a power cut");
+        } else {
+            tracing::error!(?run_dir, name, "a record is unreadable: {error}");
+        }
+        None
+    })
 }
 
 fn try_lock(run_dir: &Path) -> Option<Flock<std::fs::File>> {
