@@ -107,7 +107,7 @@ pub async fn all(client: &Client, checksum: &str, processor: &str, holds: &BTree
         let mut own_node = String::new();
         if is_up {
             let (by, id) = member.address();
-            let program = client.agent_program(by, id).await;
+            let program = ask_for_program(|| client.agent_program(by, id)).await;
             own_node = program.as_ref().map(|program| program.node_id.clone()).unwrap_or_default();
             member.status = member_status(program, checksum, processor);
         }
@@ -130,6 +130,18 @@ pub async fn all(client: &Client, checksum: &str, processor: &str, holds: &BTree
     Ok(members)
 }
 
+/// Sends `request`, and repeats it once if the member does not answer. The first request makes an agent hash its program. On a busy
+/// machine that outlasts the request, but the agent keeps the result.
+async fn ask_for_program<Response>(mut request: impl FnMut() -> Response) -> Result<AgentProgram, ClientError>
+where
+    Response: Future<Output = Result<AgentProgram, ClientError>>,
+{
+    match request().await {
+        Err(error) if error.is_transient() || error.known() == Some(KnownError::NoPathToNode) => request().await,
+        response => response,
+    }
+}
+
 fn member_status(program: Result<AgentProgram, ClientError>, checksum: &str, processor: &str) -> MemberStatus {
     match program {
         Ok(program) if program.sha256 == checksum => MemberStatus::Current,
@@ -146,6 +158,13 @@ fn member_status(program: Result<AgentProgram, ClientError>, checksum: &str, pro
 mod tests {
     use super::*;
     use pannier_wire::NO_PATH_TO_NODE;
+
+    #[tokio::test]
+    async fn a_member_that_misses_the_first_request_is_not_skipped() {
+        let late = ClientError::Status { code: 404, message: NO_PATH_TO_NODE.into() };
+        let mut responses = [Err(late), Ok(AgentProgram::default())].into_iter();
+        ask_for_program(|| std::future::ready(responses.next().unwrap())).await.unwrap();
+    }
 
     #[test]
     fn only_members_that_can_receive_the_program_are_pending() {
