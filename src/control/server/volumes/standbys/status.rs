@@ -45,8 +45,12 @@ pub(super) fn updated(situation: &Situation<'_>, shortage: Option<String>, uncha
     standby
 }
 
-/// The name of a standby that prevents an automatic failover, because the quorum needs it.
+/// The name of a standby that prevents an automatic failover, because the quorum needs it. A primary that went silent before that
+/// still has a lease, so the removal of a dead server does not prevent its failover.
 fn standby_in_quorum(situation: &Situation<'_>) -> Option<Text> {
+    if !situation.set.standby.lacks_witness && situation.seen.silence >= FIRST_REPORT {
+        return None;
+    }
     let node = situation.set.standby_ids().find(|node| situation.prevents_automatic_failover(*node))?;
     Some(situation.name_of(node))
 }
@@ -93,7 +97,7 @@ fn problem(situation: &Situation<'_>, nodes: &[StandbyNode], shortage: Option<St
         return Some(causes.join("; ").into());
     }
     let drawback = of_blocked_leases(situation).or(shortage).or_else(|| of_blocked_copies(situation));
-    let drawbacks: Vec<_> = drawback.into_iter().chain(of_quorum(situation)).collect();
+    let drawbacks: Vec<_> = drawback.into_iter().chain(of_quorum(situation, nodes)).collect();
     (!drawbacks.is_empty()).then(|| drawbacks.join("; ").into())
 }
 
@@ -102,7 +106,7 @@ fn force_command(situation: &Situation<'_>) -> String {
     format!("pannier volume failover -force{} {}", namespace_flag(&volume.namespace), situation.state.volume_argument(volume))
 }
 
-fn of_quorum(situation: &Situation<'_>) -> Option<String> {
+fn of_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
     let standby = standby_in_quorum(situation)?;
     let primary = situation.name_of(situation.set.primary());
     let effect = if !situation.stores_switches {
@@ -116,13 +120,22 @@ fn of_quorum(situation: &Situation<'_>) -> Option<String> {
             force_command(situation)
         )
     };
-    Some(format!("its standby {standby} is also needed for the quorum, so {effect}"))
+    let mut parts = vec![format!("its standby {standby} is also needed for the quorum, so {effect}")];
+    if situation.stores_switches && situation.primary().is_some_and(|node| !has_keeper(node)) {
+        parts.push(format!("until {primary} is upgraded, the volume's tasks also stop while {standby} is away"));
+    }
+    parts.extend(of_unready_standby(situation, nodes));
+    Some(parts.join("; "))
 }
 
 fn of_standbys(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
     if nodes.iter().filter(|own| own.readiness == Readiness::Ready).count() >= situation.set.standby.policy.copies as usize {
         return None;
     }
+    of_unready_standby(situation, nodes)
+}
+
+fn of_unready_standby(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
     let is_new = |own: &StandbyNode| own.readiness == Readiness::NoCopy && situation.now.waited_since(own.assigned_at) < FIRST_COPY;
     let obstacle = nodes.iter().filter(|own| !is_new(own)).find_map(|own| situation.explain(own.node, own.readiness))?;
     Some(format!("its standby {obstacle}"))

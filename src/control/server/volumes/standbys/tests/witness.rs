@@ -6,7 +6,7 @@ use super::fixture::{MINUTE, PRIMARY, SPARE, STANDBY, Site, register_node};
 use super::protection::choose;
 use pannier_model::NodeId;
 use pannier_model::download::DownloadStatus;
-use pannier_model::standby::{BTRFS_ATTRIBUTE, LossEnd, TakeoverKind};
+use pannier_model::standby::{BTRFS_ATTRIBUTE, KEEPER_ATTRIBUTE, LossEnd, TakeoverKind};
 
 fn site_with_servers(servers: &[NodeId]) -> Site {
     let mut site = Site::new();
@@ -81,4 +81,32 @@ fn a_standby_on_a_server_stays_without_a_better_node() {
     let mut site = site_with_servers(&[STANDBY]);
     register_node(&mut site.state, SPARE, |node| _ = node.attributes.remove(BTRFS_ATTRIBUTE));
     assert_eq!(choose(&mut site), [STANDBY]);
+}
+
+#[test]
+fn the_removal_of_a_dead_server_does_not_prevent_its_failover() {
+    let mut site = Site::new();
+    site.pass_in_silence(MINUTE);
+    site.indispensable = site_with_servers(&[STANDBY, SPARE]).indispensable;
+    site.update_status();
+    assert_eq!(site.step(), Some(Step::Begin(TakeoverKind::Automatic)));
+}
+
+#[test]
+fn the_problem_names_a_primary_that_cannot_waive_its_lease() {
+    let mut site = site_with_servers(&[STANDBY]);
+    register_node(&mut site.state, PRIMARY, |node| _ = node.attributes.remove(KEEPER_ATTRIBUTE));
+    site.update_status();
+    let problem = site.standby().problem.clone().unwrap();
+    assert!(problem.contains("is upgraded, the volume's tasks also stop"), "{problem}");
+}
+
+#[test]
+fn the_problem_names_a_successor_that_does_not_become_ready() {
+    let mut site = site_with_servers(&[STANDBY]);
+    assert_eq!(choose(&mut site), [STANDBY, SPARE]);
+    site.now = site.now + MINUTE;
+    site.update_status();
+    let problem = site.standby().problem.clone().unwrap();
+    assert!(problem.contains(&format!("its standby {}", site.state.node(SPARE).unwrap().name)), "{problem}");
 }
