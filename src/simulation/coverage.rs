@@ -64,10 +64,15 @@ impl Coverage {
         self.0.extend(other.0);
     }
 
-    /// Selects the scenarios in which one application has all of these features and acts. `names` has commas between them.
+    /// Selects the scenarios in which one application has all of these features and acts. `names` has commas between them. The name
+    /// `TwoMachines` selects sites of that size.
     pub fn selection(names: &str) -> impl Fn(&Scenario) -> bool + use<> {
-        let names: BTreeSet<String> = names.split_terminator(',').map(str::to_owned).collect();
+        let mut names: BTreeSet<String> = names.split_terminator(',').map(str::to_owned).collect();
+        let needs_two_machines = names.remove("TwoMachines");
         let has_all = move |scenario: &Scenario| {
+            if needs_two_machines && scenario.machines != 2 {
+                return false;
+            }
             scenario.apps.iter().enumerate().any(|(number, app)| {
                 let acts = scenario.steps.iter().filter(|step| step.app == number).map(|step| Item::Act(step.act));
                 names.is_subset(&items(app).chain(acts).map(|item| item.to_string()).collect())

@@ -6,6 +6,7 @@ mod keeper;
 mod projects;
 mod recovery;
 mod switches;
+mod two_machines;
 
 use std::fs;
 use std::path::PathBuf;

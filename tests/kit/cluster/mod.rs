@@ -90,6 +90,9 @@ impl Cluster {
     pub fn form(&mut self) {
         self.bootstrap("s1");
         let others = self.other_servers("s1");
+        if others.is_empty() {
+            return;
+        }
         let token = self.join_token("server", &["-uses", &others.len().to_string()]);
         others.iter().for_each(|name| self.join(name, &token));
         self.wait_voters(others.len() + 1);
