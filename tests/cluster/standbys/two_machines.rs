@@ -27,7 +27,14 @@ fn a_cut_off_server_neither_suspends_the_tasks_nor_takes_over_without_force() {
     site.cluster.wait("the node to return", |cluster| cluster.node_status("c1") == "ready");
     site.cluster.cut_power("c1");
     site.cluster.wait("the node to be missed", |cluster| cluster.node_status("c1") != "ready");
+    let status = site.cluster.cli("s1", &["volume", "status", "data"]);
+    assert!(status.contains("sure that the volume's machine is off"), "{status}");
     site.cluster.cli("s1", &["volume", "failover", "-force", "data"]);
     site.wait_for_writes("s1");
+    assert_eq!(site.volume("data")["Standby"]["LastFailover"]["LossIsOpen"], true);
+
+    site.cluster.start("c1");
+    site.wait("the end of the loss", || site.volume("data")["Standby"]["LastFailover"]["LossIsOpen"] != true);
+    site.assert_loss_is_stated("c1");
     assert_eq!(site.writers(), ["c1", "s1"]);
 }

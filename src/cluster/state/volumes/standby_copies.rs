@@ -12,6 +12,8 @@ pub struct Fallback<'a> {
     pub listed: ListedCopy<'a>,
     /// The command that uses the copy. `None` while its node is away.
     pub command: Option<String>,
+    /// The volume's node does not answer and needs no lease, so it may still run the tasks.
+    may_still_write: bool,
 }
 
 /// Why a volume is expected back without an operator. Nothing recommends a restore meanwhile.
@@ -50,8 +52,9 @@ impl Fallback<'_> {
 
     /// The way out, as an instruction.
     pub fn advice(&self) -> String {
+        let caution = if self.may_still_write { "make sure that the volume's machine is off, and " } else { "" };
         match &self.command {
-            Some(command) => format!("use {}, without what was written after it: `{command}`", self.description()),
+            Some(command) => format!("{caution}use {}, without what was written after it: `{command}`", self.description()),
             None => format!("bring {} back, to use {}", self.listed.list.node_name, self.description()),
         }
     }
@@ -93,7 +96,9 @@ impl State {
         } else {
             listed.command("adopt")
         };
-        Some(Fallback { listed, command: is_ready(&listed).then_some(command) })
+        let is_unleased = volume.standby.as_ref().is_some_and(|standby| standby.is_unleased);
+        let may_still_write = is_unleased && self.node(volume.node).is_none_or(|node| node.is_unreachable());
+        Some(Fallback { listed, command: is_ready(&listed).then_some(command), may_still_write })
     }
 
     /// `None` if the volume works, or needs an operator.

@@ -21,7 +21,7 @@ use pannier_wire::types::volume::HostVolume;
 The standby catches up while the jobs run. Then they stop, and start there with the last changes. If they do not start, the volume \
 goes back. Volumes that are used together switch together.
 
-With -force and a manual failover, a machine that is only cut off goes on writing: make sure that it is off.
+Unless the failover is automatic, a machine that is only cut off goes on writing: turn it off before -force.
 
 Examples:
   pannier volume failover shop-db

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::promotion;
 use super::set::Set;
 use crate::volumes::moves::start::used_together;
 use pannier_model::standby::{Standby, StandbyPolicy, btrfs_problem};
@@ -84,7 +85,8 @@ impl Wanted<'_> {
     /// `None` if all volumes have this value already.
     pub fn write(&self, standby: &Standby, now: Timestamp) -> Option<Command> {
         let of_volume = |volume: &Volume| {
-            let failovers = volume.standby.as_ref().map(|own| own.failovers.clone()).unwrap_or_default();
+            let mut failovers = volume.standby.as_ref().map(|own| own.failovers.clone()).unwrap_or_default();
+            promotion::close_losses(&mut failovers, &standby.nodes, now);
             Some(Arc::new(Standby { failovers, ..standby.clone() }))
         };
         let changed = self.volumes.iter().filter(|volume| volume.standby != of_volume(volume));

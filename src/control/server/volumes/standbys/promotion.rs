@@ -9,6 +9,7 @@ use pannier_model::standby::{
 };
 use pannier_model::volume::VolumeStatus;
 use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 /// The tasks stand still this long after the end of their lease.
 const SUSPENSION_TIME: Duration = Duration::from_secs(1);
@@ -38,6 +39,16 @@ pub(super) fn loss(situation: &Situation<'_>, copy: &CopyStatus) -> Option<Loss>
     }
     let end = if is_open { LossEnd::Open } else { LossEnd::At(suspended_at.min(now).max(copied_at)) };
     Some(Loss { copied_at, last_seen_at: copied_at + situation.lag(copy), end })
+}
+
+/// Ends the open losses of nodes that are ready standbys now. Such a node has heard of the failover, so its old lease is ending.
+pub(super) fn close_losses(failovers: &mut [Failover], standbys: &[StandbyNode], now: Timestamp) {
+    for failover in failovers {
+        let has_heard = standbys.iter().any(|own| own.node == failover.from && own.readiness == Readiness::Ready);
+        if has_heard && let Some(loss) = failover.loss.as_mut().filter(|loss| loss.end == LossEnd::Open) {
+            loss.end = LossEnd::At(now + lease_of(None));
+        }
+    }
 }
 
 pub(super) fn write(situation: &Situation<'_>, takeover: Takeover, copy: &CopyStatus) -> Command {

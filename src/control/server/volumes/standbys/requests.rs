@@ -36,6 +36,10 @@ pub(super) enum Refusal {
         "the volume's node cannot send its last changes. The copy on {standby} is from {copied_at}, and lacks up to {lag} of writes; -force accepts that"
     )]
     WouldLose { standby: Text, copied_at: String, lag: String },
+    #[error(
+        "{primary} does not answer, and may still run the tasks. The copy on {standby} is from {copied_at}, and lacks all later writes. Make sure that {primary} is off, and use -force"
+    )]
+    MayStillWrite { primary: Text, standby: Text, copied_at: String },
     #[error("the volume is on another node, or a standby is taking it over")]
     NotPrimary,
     #[error("its failover is manual")]
@@ -110,10 +114,16 @@ fn without_primary(situation: &Situation<'_>, standby: NodeId) -> Refusal {
         return Refusal::AgentIsAway(situation.name_of(situation.set.primary()));
     }
     let Some(copy) = situation.complete_copy(standby) else { return Refusal::NoCopy };
-    let lost = promotion::loss(situation, copy).map_or(Duration::ZERO, |loss| loss.until().unwrap_or(situation.now).since(loss.copied_at));
+    let copied_at = Timestamp((situation.now - copy.age).seconds() * 1_000_000_000).rfc3339();
+    let loss = promotion::loss(situation, copy);
+    if !situation.seen.is_asking && loss.is_some_and(|loss| loss.until().is_none()) {
+        let primary = situation.name_of(situation.set.primary());
+        return Refusal::MayStillWrite { primary, standby: situation.name_of(standby), copied_at };
+    }
+    let lost = loss.map_or(Duration::ZERO, |loss| loss.until().unwrap_or(situation.now).since(loss.copied_at));
     Refusal::WouldLose {
         standby: situation.name_of(standby),
-        copied_at: Timestamp((situation.now - copy.age).seconds() * 1_000_000_000).rfc3339(),
+        copied_at,
         lag: go_duration::format(Duration::from_secs(lost.as_secs_f64().ceil() as u64)),
     }
 }

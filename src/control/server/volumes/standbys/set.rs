@@ -99,7 +99,7 @@ impl<'a> Situation<'a> {
         self.state.node(node).is_some_and(|node| self.indispensable.iter().any(|name| **name == *node.name))
     }
 
-    /// Whether a standby on this node prevents the automatic failover that the policy asks for. See [`Standby::lacks_witness`].
+    /// Whether a copy on this node prevents the automatic failover that the policy asks for. See [`Standby::lacks_witness`].
     pub fn prevents_automatic_failover(&self, node: NodeId) -> bool {
         self.set.standby.policy.failover == FailoverMode::Auto && self.is_indispensable(node)
     }

@@ -101,13 +101,13 @@ fn problem(situation: &Situation<'_>, nodes: &[StandbyNode], shortage: Option<St
     (!drawbacks.is_empty()).then(|| drawbacks.join("; ").into())
 }
 
-fn force_command(situation: &Situation<'_>) -> String {
+fn failover_command(situation: &Situation<'_>, flags: &str) -> String {
     let volume = situation.set.volumes[0];
-    format!("pannier volume failover -force{} {}", namespace_flag(&volume.namespace), situation.state.volume_argument(volume))
+    format!("pannier volume failover{flags}{} {}", namespace_flag(&volume.namespace), situation.state.volume_argument(volume))
 }
 
 fn of_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
-    let standby = standby_in_quorum(situation)?;
+    let Some(standby) = standby_in_quorum(situation) else { return of_primary_in_quorum(situation, nodes) };
     let primary = situation.name_of(situation.set.primary());
     let effect = if !situation.stores_switches {
         "the volume's tasks stop while it is away; use three servers".to_owned()
@@ -117,7 +117,7 @@ fn of_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String>
         format!(
             "the failover is not automatic. If {primary} dies, run `{}`. It becomes automatic with three servers, or once a node that \
              is no server has replaced this standby",
-            force_command(situation)
+            failover_command(situation, " -force")
         )
     };
     let mut parts = vec![format!("its standby {standby} is also needed for the quorum, so {effect}")];
@@ -126,6 +126,19 @@ fn of_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String>
     }
     parts.extend(of_unready_standby(situation, nodes));
     Some(parts.join("; "))
+}
+
+fn of_primary_in_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
+    let primary = situation.set.primary();
+    if nodes.is_empty() || !situation.prevents_automatic_failover(primary) {
+        return None;
+    }
+    Some(format!(
+        "it cannot fail over if {} dies, because the cluster has no leader without that server. Switch it to its standby with `{}`, or \
+         use three servers",
+        situation.name_of(primary),
+        failover_command(situation, "")
+    ))
 }
 
 fn of_standbys(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
@@ -157,7 +170,7 @@ fn of_primary(situation: &Situation<'_>) -> Option<String> {
         Some(format!(
             "{name} does not answer, and may still run the tasks. The failover is not automatic, because a standby is needed for the \
              quorum. Make sure that {name} is off, and run `{}`",
-            force_command(situation)
+            failover_command(situation, " -force")
         ))
     } else if set.standby.is_unleased {
         Some(format!("{name} does not answer, and has not heard that the failover is automatic now, so it still needs -force"))

@@ -1,6 +1,6 @@
 //! A standby that is needed for the quorum.
 
-use super::super::requests;
+use super::super::requests::{self, Refusal};
 use super::super::takeover::Step;
 use super::fixture::{MINUTE, PRIMARY, SPARE, STANDBY, Site, register_node};
 use super::protection::choose;
@@ -30,6 +30,7 @@ fn a_standby_that_the_quorum_needs_takes_over_only_by_force() {
         site.update_status();
         assert_eq!(site.step(), None);
         assert_force_is_advised(&site);
+        assert!(matches!(site.request_switch(), Err(Refusal::MayStillWrite { .. })));
         site.request(|situation| requests::force(situation, None)).unwrap();
         site.stop_instance();
         site.promote();
@@ -109,4 +110,11 @@ fn the_problem_names_a_successor_that_does_not_become_ready() {
     site.update_status();
     let problem = site.standby().problem.clone().unwrap();
     assert!(problem.contains(&format!("its standby {}", site.state.node(SPARE).unwrap().name)), "{problem}");
+}
+
+#[test]
+fn a_volume_on_the_only_server_is_not_reported_as_protected() {
+    let problem = site_with_servers(&[PRIMARY]).standby().problem.clone().unwrap();
+    assert!(problem.contains("cannot fail over") && problem.contains("`pannier volume failover data`"), "{problem}");
+    assert_eq!(site_with_servers(&[SPARE]).standby().problem, None);
 }
