@@ -71,8 +71,8 @@ fn each_change_and_denial_is_recorded_once_with_its_caller_and_without_secrets()
     assert_eq!(send_as(&mut server, "wrong-secret", "GET", "/v1/job/%1B%5B2Jx?token=hunter2", &Value::Null), 403);
     assert_eq!(send_as(&mut server, &ci, "PUT", "/v1/job/shop/plan", &json!({"Job": job("shop", 2)})), 200);
     server.put("/v1/search", &json!({"Prefix": "s", "Context": "jobs"}));
-    server.put("/v1/var/db", &json!({"Items": {"password": "hunter2"}}));
-    server.get("/v1/var/db");
+    server.put("/v1/var/mail", &json!({"Items": {"password": "hunter2"}}));
+    server.get("/v1/var/mail");
     assert_eq!(server.try_request("DELETE", &format!("/v1/acl/token/{ci}"), "").unwrap().0, 404, "a secret in place of the accessor");
     server.wait_count("shop", "running", 1);
     let allocation = server.allocations("shop")[0]["ID"].as_str().unwrap().to_owned();
@@ -85,8 +85,8 @@ fn each_change_and_denial_is_recorded_once_with_its_caller_and_without_secrets()
         "token ci PUT /v1/jobs shop ok",
         "token reader PUT /v1/jobs bank denied",
         "unknown-token GET /v1/job/{id} \u{fffd}[2Jx denied",
-        "operator-token PUT /v1/var/{path} db ok",
-        "operator-token GET /v1/var/{path} db ok",
+        "operator-token PUT /v1/var/{path} mail ok",
+        "operator-token GET /v1/var/{path} mail ok",
         &format!("operator-token DELETE /v1/acl/token/{{id}} {} failed", &ci[..8]),
         &format!("token ci GET /v1/client/allocation/{{id}}/exec {allocation} ok"),
         "root DELETE /v1/job/{id} shop ok",
@@ -100,7 +100,7 @@ fn each_change_and_denial_is_recorded_once_with_its_caller_and_without_secrets()
         (&format!("caller={}", &accessor[..8]), &[2, 8]),
         ("caller=root&since=7d", &[9]),
         ("denied=true", &[3, 4]),
-        ("object=db&since=1h", &[5, 6]),
+        ("object=mail&since=1h", &[5, 6]),
         ("namespace=other", &[]),
         (&format!("since={}", all[9]["Time"].as_str().unwrap()), &[9]),
     ] {
