@@ -1,6 +1,6 @@
 //! Servers and nodes are upgraded one after the other, while jobs run and writes go on.
 //!
-//! `scripts/test --rest` builds the first release and names it in `PANNIER_RELEASE`. `scripts/test --from COMMIT` takes any commit.
+//! `scripts/test --from COMMIT` builds an earlier release and names it in `PANNIER_RELEASE`.
 
 mod writers;
 
@@ -23,7 +23,7 @@ const ORDER: [&str; 5] = ["c1", "s1", "s2", "s3", "c2"];
 #[test]
 fn a_cluster_of_an_earlier_release_is_upgraded_one_agent_at_a_time() {
     let Some(release) = std::env::var_os("PANNIER_RELEASE").map(PathBuf::from) else {
-        return pannier::util::skipped::skipped("an upgrade from an earlier release: `scripts/test --rest` builds it");
+        return pannier::util::skipped::skipped("an upgrade from an earlier release: `scripts/test --from COMMIT` builds it");
     };
     let Some(mut cluster) = Cluster::new("mixed", &ORDER) else { return };
     // Nodes of early releases send about one heartbeat per ttl, and each leader has to get some.

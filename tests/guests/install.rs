@@ -56,7 +56,7 @@ fn a_node_joins_after_refused_attempts() {
 #[test]
 fn the_first_release_is_upgraded_while_its_task_runs() {
     let Some(release) = std::env::var_os("PANNIER_RELEASE") else {
-        return skipped("an upgrade from the first release: `scripts/test --rest` builds it");
+        return skipped("an upgrade from the first release: `scripts/test --from ef82540` builds it");
     };
     run_in_guest("first-release", |work| {
         fs::copy(release, work.join("files/first-release")).expect("the first release is copied");

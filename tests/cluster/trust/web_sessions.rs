@@ -46,7 +46,7 @@ fn a_logout_on_any_server_ends_the_session_on_all() {
 
 #[test]
 fn logins_and_logouts_work_during_an_upgrade_and_outlast_it() {
-    let Some(release) = std::env::var_os("PANNIER_WEB_RELEASE").map(PathBuf::from) else {
+    let Some(release) = std::env::var_os("PANNIER_RELEASE").map(PathBuf::from) else {
         return pannier_util::skipped::skipped(
             "web sessions during an upgrade: needs `scripts/test --from` a release with the web interface",
         );
