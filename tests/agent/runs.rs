@@ -59,6 +59,55 @@ fn one_call_runs_an_image_and_returns_its_result() {
 }
 
 #[test]
+fn the_values_of_a_run_stay_data() {
+    if !can_run(&["busybox", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let agent = TestAgent::start();
+    import_image(&agent, &json!({}));
+    let output = |command: Value, more: Value| {
+        let mut request = json!({"Image": "example/shell:1", "Command": command, "Env": {"A": "`echo run` \"$5\""}});
+        request.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        let (_, run) = post(&agent, "", START_AND_WAIT, &request);
+        assert_eq!(run["Status"], "succeeded", "{run}");
+        text(&run["Stdout"]).to_owned()
+    };
+    let script = r#"echo "${A}" "${env["A"]}" ${node.datacenter} "$0""#;
+    let expected = "`echo run` \"$5\" `echo run` \"$5\" dc1 /alloc\n";
+    assert_eq!(output(json!(["busybox", "sh", "-ec", script, "${NOMAD_ALLOC_DIR}"]), json!({})), expected);
+    assert_eq!(output(json!(["busybox", "echo", "-c", "<${A}>"]), json!({})), "-c <`echo run` \"$5\">\n");
+
+    let literal = json!({"Literal": true, "Env": {"A": "${NOMAD_DC}"}, "Meta": {"N": "${NOMAD_DC}"}});
+    let command = json!(["/bin/sh", "-c", "echo $A $NOMAD_META_N $0", "${meta.absent}${A}"]);
+    assert_eq!(output(command, literal), "${NOMAD_DC} ${NOMAD_DC} ${meta.absent}${A}\n");
+
+    import_image(&agent, &json!({"Entrypoint": ["/bin/sh", "-c"]}));
+    assert_eq!(output(json!([script, "${NOMAD_ALLOC_DIR}"]), json!({})), expected);
+}
+
+#[test]
+fn a_literal_dispatch_keeps_its_values_also_in_a_retry() {
+    let agent = TestAgent::start();
+    register_sweep(&agent, "echo $NOMAD_META_N $NOMAD_META_own; exit 1", "meta {\nown = \"$${NOMAD_DC}\"\n}");
+    let output = |id: &Value| agent.get(&format!("/v1/run/{}?wait=60s", text(id)))["Stdout"].clone();
+    for (is_literal, expected) in [(false, "dc1 dc1\n"), (true, "${NOMAD_DC} dc1\n")] {
+        let request = json!({"Job": "sweep", "Meta": {"N": "${NOMAD_DC}"}, "Literal": is_literal});
+        assert_eq!(post(&agent, "", START_AND_WAIT, &request).1["Stdout"], expected);
+    }
+
+    let lines = agent.dir.path().join("runs.txt");
+    std::fs::write(&lines, "N=${NOMAD_DC}\n").unwrap();
+    agent.cli_ok(&["job", "dispatch", "-literal", "-batch", lines.to_str().unwrap(), "sweep"]);
+    let batch = text(&agent.get("/v1/batches")[0]["ID"]).to_owned();
+    agent.get(&format!("/v1/batch/{batch}?wait=60s"));
+    agent.put(&format!("/v1/batch/{batch}/retry"), &json!({}));
+    let runs = agent.get(&format!("/v1/runs?batch={batch}"));
+    let outputs: Vec<Value> = runs.as_array().unwrap().iter().map(|run| output(&run["ID"])).collect();
+    assert_eq!(outputs, ["${NOMAD_DC} dc1\n"; 2]);
+}
+
+#[test]
 fn a_repeated_request_waits_for_the_same_run() {
     let agent = TestAgent::start();
     let too_large = json!({"Image": "example/shell:1", "CPU": 1_000_000});
@@ -100,6 +149,34 @@ fn a_run_reads_its_input_and_its_result_outlasts_its_job() {
     assert_eq!(agent.get(&path)["Status"], "succeeded");
     assert!(text(&agent.get(&format!("{path}/result"))).contains("987654"));
     assert_eq!(agent.get("/v1/jobs/results?prefix=sweep/")[0]["JobID"], run["ID"]);
+}
+
+#[test]
+fn a_shortened_result_is_an_error_also_in_the_archives() {
+    let agent = TestAgent::start();
+    register_sweep(&agent, "echo answer | tee $PANNIER_RESULT_DIR/out", "");
+    let (_, run) = post(&agent, "", START_AND_WAIT, &json!({"Job": "sweep"}));
+    assert_eq!(run["Stdout"], "answer\n", "{run}");
+    let alloc = text(&run["Tasks"][0]["AllocID"]);
+    let directory = agent.data_dir().join("alloc").join(alloc);
+    for file in ["alloc/data/out", "alloc/logs/t.stdout.0"] {
+        std::fs::write(directory.join(file), "").unwrap();
+    }
+    let status = |path: &str| agent.try_get(path).unwrap().0;
+    for route in ["cat", "stream"] {
+        assert_eq!(status(&format!("/v1/client/fs/{route}/{alloc}?path=/alloc/data/out&follow=false")), 500, "{route}");
+    }
+    assert_eq!(status(&format!("/v1/client/fs/logs/{alloc}?task=t&type=stdout")), 500);
+
+    let path = format!("/v1/run/{}", text(&run["ID"]));
+    let assert_damaged = || {
+        assert_eq!(status(&format!("{path}/result")), 500);
+        let run = agent.get(&path);
+        assert!(run["OutputError"].as_str().is_some_and(|error| error.contains("damaged")), "{run}");
+    };
+    assert_damaged();
+    agent.wait("the collection", || agent.cli(&["system", "gc"]).status.success() && !directory.exists());
+    assert_damaged();
 }
 
 #[test]

@@ -19,6 +19,7 @@ pub use pannier_model::job_report::{DeploymentChange, Registered};
 use pannier_model::rebalance::Rebalance;
 use pannier_model::restart::Restart;
 use pannier_model::run::InputFile;
+use pannier_model::run_text::Literal;
 use pannier_model::signing_key::KeyId;
 use pannier_model::variable::{VariableKey, VariableRequest};
 use pannier_model::volume_move::VolumeMove;
@@ -129,6 +130,9 @@ pub enum ServerError {
     Timeout,
     #[error("{0}")]
     Internal(String),
+    /// The same request can succeed when the work that the text names has ended.
+    #[error("{0}")]
+    Busy(String),
 }
 
 /// It has no `Debug`, because a sink has secrets.
@@ -209,6 +213,7 @@ pub struct DispatchInput {
     pub meta: BTreeMap<Text, Text>,
     /// By file name.
     pub inputs: BTreeMap<Text, InputFile>,
+    pub literal: Literal,
     /// Comes before the time in the child's id.
     pub id_prefix: String,
     pub priority: Option<u8>,

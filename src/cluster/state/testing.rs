@@ -37,8 +37,7 @@ impl State {
         let mut runs = Vec::new();
         for ordinal in numbers {
             let id = format!("sweep/{ordinal}").into();
-            let parameters =
-                RunParameters { id, payload: Vec::new(), meta: Default::default(), priority: None, inputs: Default::default() };
+            let parameters = RunParameters { id, ..RunParameters::default() };
             let eval_id = EvalId(1_000_000 + u128::from(ordinal));
             runs.push(NewRun { ordinal, parameters, eval_id, idempotency_token: None, repeats: repeats.cloned() });
         }

@@ -8,6 +8,7 @@ use super::alloc_network::AttachedNetwork;
 use super::interpolate::Interpolation;
 use super::step_outputs;
 use super::task_runner::secrets::TaskSecrets;
+use pannier_model::run_text::Literal;
 use pannier_model::{Allocation, AssignedDevice, AssignedPort, Job, MebiBytes, Node, Task, TaskGroup, Text};
 use pannier_util::cpu_list;
 
@@ -74,7 +75,9 @@ impl EnvironmentSource<'_> {
         self.add_upstreams(&mut env);
         self.add_meta(&mut env);
 
-        let own: Vec<_> = {
+        let own: Vec<_> = if *self.job.literal() == Literal::Everything {
+            self.task.env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+        } else {
             let interpolation = Interpolation { env: &self.secrets.beside(&env), node: self.node, region: self.region };
             self.task.env.iter().map(|(name, value)| (interpolation.text(name), interpolation.text(value))).collect()
         };
@@ -215,7 +218,13 @@ impl EnvironmentSource<'_> {
         let optional = self.job.parameterized.iter().flat_map(|rules| &rules.meta_optional).map(|key| (key, &left_out));
         let merged: BTreeMap<_, _> = optional.chain(layers.into_iter().flatten()).collect();
         for (key, value) in merged {
-            let value = Interpolation { env, node: self.node, region: self.region }.text(value);
+            let is_literal = match self.job.literal() {
+                Literal::Nothing => false,
+                Literal::Meta(keys) => keys.contains(key) && self.job.meta.get(key) == Some(value),
+                Literal::Everything => true,
+            };
+            let value =
+                if is_literal { value.to_string() } else { Interpolation { env, node: self.node, region: self.region }.text(value) };
             let key = variable_name(key);
             env.insert(format!("NOMAD_META_{}", key.to_uppercase()), value.clone());
             env.insert(format!("NOMAD_META_{key}"), value);

@@ -30,6 +30,7 @@ mod required_meta;
 pub mod result;
 pub mod run;
 pub mod run_archive;
+pub mod run_text;
 pub mod secret_references;
 pub mod task;
 pub mod version_tag;

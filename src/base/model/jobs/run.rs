@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
+use crate::run_text::Literal;
 use crate::{AllocId, Job, JobKey, NodeId, Text};
 use pannier_util::clock::Timestamp;
 
@@ -28,23 +29,27 @@ pub struct RunSpec {
     pub batch: Option<BatchItem>,
     /// By file name.
     pub inputs: BTreeMap<Text, InputFile>,
+    #[serde(default)]
+    pub literal: Literal,
 }
 
 /// What distinguishes a dispatched job from its parent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunParameters {
     pub id: Text,
     pub payload: Vec<u8>,
     pub meta: BTreeMap<Text, Text>,
     pub priority: Option<u8>,
     pub inputs: BTreeMap<Text, InputFile>,
+    #[serde(default)]
+    pub literal: Literal,
 }
 
 impl Job {
     /// A child of this parameterized job.
     pub fn dispatch(&self, parameters: RunParameters, batch: Option<BatchItem>, submitter: Option<Arc<Actor>>) -> Self {
-        let RunParameters { id, payload, meta, priority, inputs } = parameters;
-        let spec = RunSpec { batch, inputs };
+        let RunParameters { id, payload, meta, priority, inputs, literal } = parameters;
+        let spec = RunSpec { batch, inputs, literal };
         let run = (spec != RunSpec::default()).then(|| Arc::new(spec));
         let priority = priority.unwrap_or(self.priority);
         let mut child = Self { dispatched: true, payload, priority, submitter, run, ..self.child(id) };

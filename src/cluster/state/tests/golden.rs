@@ -273,6 +273,7 @@ fn new_runs(at: Timestamp) -> NewRuns {
             meta: [("n".into(), "2".into())].into(),
             priority: Some(3),
             inputs: [("data".into(), InputFile { sha256: "ab".into(), bytes: 4 })].into(),
+            literal: Default::default(),
         },
         eval_id: pannier_model::EvalId(ordinal.into()),
         idempotency_token: Some(ordinal.to_string().into()),
@@ -287,7 +288,7 @@ fn project_change(at: Timestamp) -> crate::projects::ProjectChange {
     let job = JobChange { id: "shop".into(), check_index: 1, failed_since: Some(2), version: NextVersion::Stopped, evaluation: None };
     let variables = vec![("nomad/jobs/shop/web".into(), pannier_model::variable::VariableChange::Record)];
     let project = pannier_model::JobKey::new("default", "shop");
-    ProjectChange { project, releases: Vec::new(), variables, jobs: vec![job], submitter: None, at }
+    ProjectChange { project, releases: Vec::new(), variables, jobs: vec![job], submitter: None, at, steps_checked_at: None }
 }
 
 #[test]

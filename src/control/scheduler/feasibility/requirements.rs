@@ -231,6 +231,9 @@ fn has_keys_of_docker_defaults(group: &TaskGroup) -> bool {
 
 /// The first release whose nodes run the group correctly. `None` if all do.
 pub fn first_release(job: &Job, group: &TaskGroup) -> Option<&'static str> {
+    if group.tasks.iter().any(|task| job.needs_run_text_release(task)) {
+        return Some(pannier_model::run_text::RELEASE);
+    }
     if has_keys_of_docker_defaults(group) {
         return Some(pannier_model::project::Defaults::DOCKER_RELEASE);
     }

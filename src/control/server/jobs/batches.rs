@@ -298,8 +298,14 @@ fn repetition_of(state: &State, parent: &Job, record: &RunRecord) -> Result<Disp
     let mut meta = record.meta.clone();
     let rules = parent.parameterized.as_ref();
     meta.retain(|key, _| rules.is_some_and(|rules| rules.meta_required.contains(key) || rules.meta_optional.contains(key)));
-    let input =
-        DispatchInput { payload: record.payload.clone(), meta, priority: Some(record.priority), inputs, ..DispatchInput::default() };
+    let input = DispatchInput {
+        payload: record.payload.clone(),
+        meta,
+        priority: Some(record.priority),
+        inputs,
+        literal: record.spec.literal.clone(),
+        ..DispatchInput::default()
+    };
     check(parent, &input)?;
     Ok(input)
 }

@@ -110,8 +110,8 @@ pub(super) fn dispatch_id(parent: &JobKey, request: &DispatchInput, now: Timesta
 }
 
 pub(super) fn parameters_of(id: Text, request: &DispatchInput) -> RunParameters {
-    let DispatchInput { payload, meta, priority, inputs, .. } = request.clone();
-    RunParameters { id, payload, meta, priority, inputs }
+    let DispatchInput { payload, meta, priority, inputs, literal, .. } = request.clone();
+    RunParameters { id, payload, meta, priority, inputs, literal }
 }
 
 pub(super) fn refuse_stopped(parent: &Job) -> Result<(), ServerError> {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use pannier_model::{Job, JobType};
+use pannier_model::run_text::Literal;
+use pannier_model::{Job, JobType, run};
 use pannier_rpc::{RpcError, pack_job};
 
 /// The cache is cleared when it would exceed this many bytes.
@@ -27,7 +28,8 @@ impl PackedJobs {
             return Ok(packed.clone());
         }
         let release = job.release.as_ref().and_then(|release| release.for_nodes());
-        let run = job.run.clone().filter(|run| !run.inputs.is_empty());
+        let has_text_rules = *job.literal() != Literal::Nothing || (job.protects_scripts() && level >= run::SINCE);
+        let run = job.run.clone().filter(|run| has_text_rules || !run.inputs.is_empty());
         // A node needs no stages, but it has to recognise a project with `sites`.
         let staging = if job.is_project_at_sites() && level >= SITES_LEVEL { Some(Arc::default()) } else { None };
         // Nodes do not need the submitter, the tags and the batch. Without them, an earlier program can still read their journals.

@@ -1,11 +1,14 @@
 //! Requests that start children of parameterized and periodic jobs.
 
+use std::collections::BTreeMap;
+
 use super::register::priority;
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::{DispatchInput, DispatchJob, Dispatched, ForcePeriodicJob, ServerError};
 use crate::runs::input_files;
 use pannier_model::Text;
+use pannier_model::run_text::Literal;
 use pannier_state::batch_requests::DispatchBatch;
 use pannier_wire::convert::optional_id;
 use pannier_wire::types::job::{
@@ -84,6 +87,7 @@ fn outcome_of(outcome: Result<Dispatched, ServerError>, batch: Option<Text>) -> 
 
 fn input_of(request: JobDispatchRequest) -> Result<DispatchInput, ApiError> {
     Ok(DispatchInput {
+        literal: literal_meta(request.literal, &request.meta),
         payload: request.payload,
         meta: request.meta.into_iter().map(|(key, value)| (Text::from(key), Text::from(value))).collect(),
         id_prefix: request.id_prefix_template,
@@ -91,6 +95,10 @@ fn input_of(request: JobDispatchRequest) -> Result<DispatchInput, ApiError> {
         idempotency_token: token(&request.idempotency_token)?,
         ..DispatchInput::default()
     })
+}
+
+pub(crate) fn literal_meta(is_literal: bool, meta: &BTreeMap<String, String>) -> Literal {
+    if is_literal { Literal::Meta(meta.keys().map(|key| Text::from(key.as_str())).collect()) } else { Literal::Nothing }
 }
 
 pub(crate) fn token(text: &str) -> Result<Option<Text>, ApiError> {

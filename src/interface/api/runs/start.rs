@@ -12,6 +12,7 @@ use crate::{ApiError, audit, jobs};
 use pannier_auth::{Capability, Resource};
 use pannier_model::run::RunSpec;
 use pannier_model::run_archive::{RunCursor, RunQuery};
+use pannier_model::run_text::Literal;
 use pannier_model::{Job, JobKey, Text};
 use pannier_state::request_id;
 use pannier_util::clock::Timestamp;
@@ -81,6 +82,7 @@ async fn dispatch(call: &Call, request: RunRequest) -> Result<Started, ApiError>
         return Err(ApiError::bad_request(format!("job {:?} is periodic, so its schedule starts its runs", &*parent.id)));
     }
     let input = DispatchInput {
+        literal: jobs::launch::literal_meta(request.literal, &request.meta),
         payload: request.payload,
         meta: request.meta.into_iter().map(|(key, value)| (Text::from(key), Text::from(value))).collect(),
         priority: jobs::register::priority(request.priority)?,
@@ -105,8 +107,9 @@ async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError
     let mut key = parsed.job.key.clone();
     require_read_for_wait(call, &key)?;
     let inputs = input_files(&call.api.server.store().load(), &key.namespace, &request.inputs)?;
+    let literal = if request.literal { Literal::Everything } else { Literal::Nothing };
     let registration = RegisterJob {
-        job: Job { submitter: call.submitter(), run: Some(Arc::new(RunSpec { batch: None, inputs })), ..parsed.job },
+        job: Job { submitter: call.submitter(), run: Some(Arc::new(RunSpec { batch: None, inputs, literal })), ..parsed.job },
         submission: None,
         enforce_index: Some(0),
         eval_priority: None,

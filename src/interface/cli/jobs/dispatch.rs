@@ -47,6 +47,9 @@ pub struct DispatchArgs {
     /// Metadata of the run; may be given several times
     #[arg(long, value_name = "KEY=VALUE")]
     meta: Vec<String>,
+    /// Pass the metadata as it is, without replacing any ${NAME}
+    #[arg(long)]
+    literal: bool,
     /// Text in front of the time in the run's id
     #[arg(long, value_name = "TEXT")]
     id_prefix_template: Option<String>,
@@ -79,6 +82,7 @@ impl DispatchArgs {
             let source = read_source(file, "runs")?;
             let template = JobDispatchRequest {
                 meta,
+                literal: self.literal,
                 id_prefix_template: self.id_prefix_template.clone().unwrap_or_default(),
                 priority: self.priority.unwrap_or(0),
                 ..Default::default()
@@ -101,6 +105,7 @@ impl DispatchArgs {
             job_id: id.clone(),
             payload,
             meta,
+            literal: self.literal,
             id_prefix_template: self.id_prefix_template.unwrap_or_default(),
             priority: self.priority.unwrap_or(0),
             idempotency_token: self.idempotency_token.unwrap_or_default(),

@@ -44,6 +44,9 @@ pub struct RunRequest {
     pub payload: Vec<u8>,
     #[serde(deserialize_with = "null_as_default")]
     pub meta: BTreeMap<String, String>,
+    /// Passes `Command`, `Env` and `Meta` as they are, without replacing any `${NAME}`.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "std::ops::Not::not")]
+    pub literal: bool,
     /// For each file name, the `ID` from `PUT /v1/inputs`.
     #[serde(deserialize_with = "null_as_default")]
     pub inputs: BTreeMap<String, String>,

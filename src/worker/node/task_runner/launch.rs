@@ -4,6 +4,7 @@ mod boot_disk;
 mod failure;
 mod node_meta;
 mod request;
+mod scripts;
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixListener;
@@ -279,6 +280,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     context.sandbox.guest = guest::connect(request, &*driver, &context, set_up.network.as_ref()).await?;
     host_dns::apply(request, &*driver, &mut context)?;
     let mut plan = driver.prepare(&context).await.map_err(|error| request.preparation_failure(error))?;
+    scripts::restore(request, &set_up.env, &mut plan)?;
     if let Some(disk) = known_disk {
         let remembered = Box::pin(disk.remember()).await;
         remembered.map_err(|error| LaunchFailure::transient(FailureKind::Setup, format!("cannot record the boot disk: {error}")))?;

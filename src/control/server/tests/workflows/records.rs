@@ -19,7 +19,7 @@ fn start(world: &mut World, parent: &Job, names: &[&str], repeats: Option<BatchI
     let mut runs = Vec::new();
     for (ordinal, name) in (0..).zip(names) {
         let id = format!("sweep/{name}").into();
-        let parameters = RunParameters { id, payload: Vec::new(), meta: Default::default(), priority: None, inputs: Default::default() };
+        let parameters = RunParameters { id, ..RunParameters::default() };
         runs.push(NewRun { ordinal, parameters, eval_id: EvalId::random(), idempotency_token: None, repeats: repeats.clone() });
     }
     let runs = NewRuns {

@@ -27,6 +27,9 @@ pub struct JobDispatchRequest {
     /// For each file name, the `ID` from `PUT /v1/inputs` (pannier's own).
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "BTreeMap::is_empty")]
     pub inputs: BTreeMap<String, String>,
+    /// Passes the values of `Meta` as they are, without replacing any `${NAME}` (pannier's own).
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "std::ops::Not::not")]
+    pub literal: bool,
 }
 
 /// Body of `PUT /v1/job/:id/dispatch/batch` (pannier's own).

@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use super::{LaunchFailure, LaunchRequest};
 use crate::interpolate::Interpolation;
 use crate::task_runner::event::FailureKind;
+use pannier_model::run_text::Literal;
 use pannier_model::{ConfigValue, Task, event_kind};
 
 /// Fails the first start of such a task. One that has worked before, or whose version is from before 0.17, only gets a warning.
 pub(super) fn check(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Result<(), LaunchFailure> {
+    if *request.assignment.job.literal() == Literal::Everything {
+        return Ok(());
+    }
     let node = request.shared.node.load();
     let interpolation = Interpolation { env, node: &node, region: &request.shared.config.region };
     let Some((place, key)) = missing_in_task(request.task()?, &interpolation) else { return Ok(()) };

@@ -18,6 +18,7 @@ use crate::task_user;
 use crate::templates::{Access, Places, Scope, TaskTemplates};
 use crate::volumes;
 use crate::workload_tokens::TaskTokens;
+use pannier_model::run_text::Literal;
 use pannier_model::{ConfigValue, Task, TaskGroup, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{FileView, SandboxContext, StartError, TaskContext};
@@ -166,7 +167,10 @@ impl LaunchRequest {
             disk_owner: Default::default(),
             managed_volumes: managed.map(|(_, volume)| volume.path.clone()).collect(),
         };
-        let mut config = interpolation.task_config(&task.config).map_err(invalid)?;
+        let mut config = match job.literal() {
+            Literal::Everything => task.config.clone(),
+            Literal::Nothing | Literal::Meta(_) => interpolation.task_config(&task.config).map_err(invalid)?,
+        };
         let is_offline_restart = self.ran_before && (shared.followed.is_offline() || (self.was_lost && !task.forces_pull()));
         let is_online_restart = self.ran_before && !is_offline_restart;
         let mut inherited_digest = allocation.inherited_digest(task, is_online_restart);
