@@ -28,8 +28,8 @@ use super::{DueJob, Scheduler};
 use pannier_model::download::Download;
 use pannier_model::plan::{DeploymentUpdate, Placement, PlacementMetrics};
 use pannier_model::{
-    AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, Job, JobKey, JobRef, JobType, NodeId, StopReason,
-    TaskGroup, Text,
+    AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Job, JobKey, JobRef, JobType, NodeId,
+    StopReason, TaskGroup, Text,
 };
 use pannier_util::clock::Timestamp;
 
@@ -388,10 +388,10 @@ fn leaving<'a>(allocations: &'a [Arc<Allocation>], stops: &[StopOrder], reconcil
 }
 
 /// Pending evaluations of the job that are not due yet.
-fn waiting_evaluations(view: &dyn StateView, key: &JobKey, due: &BTreeSet<EvalId>) -> BTreeSet<EvalId> {
+fn waiting_evaluations(view: &dyn StateView, key: &JobKey, due: &BTreeSet<EvalId>) -> BTreeMap<EvalId, EvalTrigger> {
     let evaluations = view.evaluations_of_job(key);
     let waiting = evaluations.iter().filter(|evaluation| evaluation.status == EvalStatus::Pending && !due.contains(&evaluation.id));
-    waiting.map(|evaluation| evaluation.id).collect()
+    waiting.map(|evaluation| (evaluation.id, evaluation.trigger)).collect()
 }
 
 struct NodeFit<'a, F> {

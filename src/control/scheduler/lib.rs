@@ -73,7 +73,7 @@ pub use feasibility::{MISSING_VOLUMES, suitable_nodes};
 pub use node_reverts::has_lost_its_place;
 pub use queue::{Backlog, RoundLimits, RoundOutcome};
 pub use rebalance::{MoveCheck, plan_rebalance, plan_rebalance_keeping_single};
-pub use reconcile::ChangeCounts;
+pub use reconcile::{ChangeCounts, waits_for_nodes};
 pub use removed_groups::renamed_group;
 pub use staging::{FleetInstance, InstanceState, StageMap, Survey, meets_job_constraints, release_obstacle, release_warnings, survey};
 pub use tied::is_tied;

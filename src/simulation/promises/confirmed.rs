@@ -91,7 +91,15 @@ pub fn check_run(world: &World, task: &Task) -> Option<Violation> {
     let may_be_repeated = world.episodes.iter().any(|episode| episode.act.is_fault() || episode.act.is_drain());
     // A retry of a batch is another job with the same order. `batches::check_records` judges those.
     let has_retries = world.app(task.app).has(Feature::Batches);
-    let is_forbidden = |other: &Task| if other.job == task.job { other.has_succeeded() && !may_be_repeated } else { !has_retries };
+    // Batches have rescheduling off. Before the end of `lost_after`, only a drain gives their runs a second allocation.
+    let has_one_allocation =
+        has_retries && world.app(task.app).has(Feature::LongLostAfter) && !world.episodes.iter().any(|episode| episode.act.is_drain());
+    let is_forbidden = |other: &Task| {
+        if other.job != task.job {
+            return !has_retries;
+        }
+        (other.has_succeeded() && !may_be_repeated) || (has_one_allocation && other.allocation != task.allocation)
+    };
     let is_twin = |other: &&Task| other.order == task.order && is_forbidden(other);
     let twin = world.instances(task.app).find(is_twin)?;
     Some(Violation::of_task(Breach::RunsTwice, task, format_args!("repeats the dispatch of {twin}")))

@@ -7,7 +7,7 @@ use super::confirmed::is_automatic;
 use super::{Breach, Violation, batches, consensus, told, whole};
 use crate::machine::Machine;
 use crate::scenario::job_file::{PILOT, release_of};
-use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind};
+use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind, job_key};
 use crate::tasks::Task;
 use crate::world::{World, machine_of, node_id};
 use pannier_model::condition::ConditionKind;
@@ -56,7 +56,7 @@ fn unsettled(world: &World) -> Option<String> {
 }
 
 fn problem_of(world: &World, app: usize) -> Option<Violation> {
-    if let Some(violation) = batches::unfinished(world, app) {
+    if let Some(violation) = batches::unfinished(world, app).or_else(|| open_run(world, app)) {
         return Some(violation);
     }
     let job = world.job(app)?;
@@ -73,6 +73,14 @@ fn problem_of(world: &World, app: usize) -> Option<Violation> {
         Kind::LowPriority => unused_machine(world, app),
         _ => missing_run(world, app, job).map(|run| Violation::of_app(Breach::UnfinishedRun, app, format_args!("{run} has not succeeded"))),
     }
+}
+
+/// A dispatched or scheduled run ends when its task has succeeded.
+fn open_run(world: &World, app: usize) -> Option<Violation> {
+    let has_succeeded = |run: &Job| world.instances(app).any(|task| *task.job == *run.key.id && task.has_succeeded());
+    let parent = job_key(app);
+    let run = world.state.children(&parent).find(|run| world.state.unfinished_status(run).is_some() && has_succeeded(run))?;
+    Some(Violation::of_app(Breach::UnfinishedRun, app, format_args!("{} has not ended, although its task has succeeded", run.key.id)))
 }
 
 /// A release rightly waits for a person if its volume is gone.

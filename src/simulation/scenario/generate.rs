@@ -61,6 +61,7 @@ impl Scenario {
         scenario.vary_standbys(rng);
         scenario.add_batches(rng);
         scenario.add_neighbours(rng);
+        scenario.add_long_disconnects(rng);
         scenario
     }
 

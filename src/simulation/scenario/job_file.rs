@@ -147,6 +147,7 @@ impl JobFile<'_> {
 
     fn group(&self) -> String {
         let limit = if self.app.kind == Kind::Batch { self.limit() } else { String::new() };
+        let lost_after = if self.app.has(LongLostAfter) { "168h" } else { "2m" };
         block(
             &format!(r#"group "main-{}""#, self.renames),
             &[
@@ -158,7 +159,7 @@ impl JobFile<'_> {
                 self.with(Project, self.with(Spread, "any_node = true")),
                 self.with(Spread, &block("spread", &[r#"attribute = "${node.datacenter}""#, "weight = 100"])),
                 self.with(DependsOn, r#"depends_on "migrate" {}"#),
-                self.with(LostAfter, r#"disconnect { lost_after = "2m" }"#),
+                self.with(LostAfter, &format!("disconnect {{ lost_after = {lost_after:?} }}")),
                 self.with(Volume, &self.volume()),
                 self.with(SharedVolume, &self.volume()),
                 &self.main_task(),

@@ -5,6 +5,7 @@ mod batches;
 pub mod fleet;
 mod generate;
 pub mod job_file;
+mod long_disconnects;
 pub mod neighbours;
 pub mod project;
 pub mod reduce;
@@ -86,6 +87,8 @@ pub enum Feature {
     Batches,
     /// It runs at sites that must look after themselves. A constraint ties a service to one of them.
     Edge,
+    /// `lost_after` is a week instead of two minutes.
+    LongLostAfter,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -227,6 +230,7 @@ impl App {
             Spread | Project => is_service,
             DependsOn => has_count && !self.is_staged(),
             Hooks | Device | LostAfter => self.kind != Kind::LowPriority,
+            LongLostAfter => self.kind.is_batch() && self.has(LostAfter),
             MaxRunning => matches!(self.kind, Kind::Batch | Kind::Periodic | Kind::Parameterized),
             SharedVolume => is_service && !self.has(Volume),
             Batches => self.kind == Kind::Parameterized,

@@ -60,6 +60,10 @@ pub enum DelayFunction {
 }
 
 impl ReschedulePolicy {
+    pub fn is_off(&self) -> bool {
+        !self.unlimited && self.attempts == 0
+    }
+
     pub fn default_for(job_type: JobType) -> Self {
         match job_type {
             JobType::Service => Self {

@@ -37,8 +37,8 @@ struct Instance<'a> {
 }
 
 impl State {
-    /// `None` if nothing will run again and all tasks have ended.
-    pub(crate) fn unfinished_status(&self, job: &Job) -> Option<RunStatus> {
+    /// `None` if nothing will run again and all tasks have ended. Records, schedules and conditions all follow this.
+    pub fn unfinished_status(&self, job: &Job) -> Option<RunStatus> {
         match job.status {
             JobStatus::Pending => Some(RunStatus::Queued),
             JobStatus::Running => Some(RunStatus::Running),

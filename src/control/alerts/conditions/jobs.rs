@@ -309,7 +309,8 @@ fn missed_run(state: &State, job: &Job, settled: Timestamp, now: Timestamp) -> O
     if settled <= job.submit_time || settled.is_ahead_of(now) {
         return None;
     }
-    if periodic.prohibit_overlap && state.children(&job.key).any(|run| run.status != JobStatus::Dead && run.submit_time < settled) {
+    let overlaps = |run: &Job| run.submit_time < settled && state.unfinished_status(run).is_some();
+    if periodic.prohibit_overlap && state.children(&job.key).any(|run| overlaps(run)) {
         return Some((settled, "it was skipped because an earlier run has not ended (prohibit_overlap)"));
     }
     // A launch for several missed times is settled at its own time, not at one of the schedule.

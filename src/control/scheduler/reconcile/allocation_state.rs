@@ -1,6 +1,5 @@
 //! The state of one allocation, derived from its node, its status and the policies of its group.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::changes::StopOrder;
@@ -8,7 +7,7 @@ use super::reschedule::{self, RescheduleDecision};
 use super::{Comparison, Context};
 use crate::tied::is_tied;
 use crate::view::StateView;
-use pannier_model::{AllocClientStatus, Allocation, EvalId, Node, NodeStatus, StopReason, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, Node, NodeStatus, StopReason, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,8 +110,7 @@ fn disconnected(context: &Context<'_>, group: &TaskGroup, allocation: &Allocatio
     let unknown = allocation.client_status == AllocClientStatus::Unknown;
     // An allocation that was marked a second time has a modify time later than the disconnect. Its
     // follow-up evaluation has the right time.
-    let follows_up =
-        |evaluations: &BTreeSet<EvalId>| unknown && allocation.history.follow_up_eval.is_some_and(|eval| evaluations.contains(&eval));
+    let timer = allocation.history.follow_up_eval.filter(|_| unknown);
     let policy = &group.disconnect;
     let is_down = node.status == NodeStatus::Down;
     let (lost_at, holds, why) = match (policy.lost_after, policy.stop_on_client_after) {
@@ -120,16 +118,17 @@ fn disconnected(context: &Context<'_>, group: &TaskGroup, allocation: &Allocatio
         (Some(lost_after), _) => {
             // The mark was the last change of the allocation: nobody else can write to it while its node is disconnected.
             let since = if unknown { allocation.modify_time } else { context.now };
-            (since + lost_after, !policy.replace, StopReason::DisconnectedTooLong)
+            (since + lost_after, waits_for_nodes(group), StopReason::DisconnectedTooLong)
         }
         (None, Some(stopped_after)) => (node.status_updated_at + stopped_after, true, StopReason::NodeLost),
         (None, None) if policy.replace => return AllocationState::Lost { wanted: !replaced, why: StopReason::NodeLost },
         (None, None) => return AllocationState::Away { lost_at: None, marked: unknown, replaced, holds: true },
     };
-    if lost_at <= context.now || follows_up(context.due) {
+    if lost_at <= context.now || timer.is_some_and(|timer| context.due.contains(&timer)) {
         return AllocationState::Lost { wanted: !replaced, why };
     }
-    AllocationState::Away { lost_at: Some(lost_at), marked: follows_up(context.waiting), replaced, holds }
+    let marked = timer.is_some_and(|timer| context.waiting.contains_key(&timer));
+    AllocationState::Away { lost_at: Some(lost_at), marked, replaced, holds }
 }
 
 /// Whether an allocation that counts as lost is kept as long as nothing replaces it. A canary is only an additional instance.
@@ -144,7 +143,8 @@ pub fn may_still_work(context: &Context<'_>, group: &TaskGroup, allocation: &All
 
 /// Whether the group's allocations keep their place, without a replacement, while their node is away.
 pub fn waits_for_nodes(group: &TaskGroup) -> bool {
-    !group.disconnect.replace || group.disconnect.stop_on_client_after.is_some()
+    let policy = &group.disconnect;
+    !policy.replace || policy.stop_on_client_after.is_some() || (policy.lost_after.is_some() && group.reschedule.is_off())
 }
 
 /// Whether the allocation should run, and its node is down or disconnected.

@@ -15,7 +15,7 @@ mod system;
 mod system_step;
 mod update_order;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::budget::Permits;
@@ -24,7 +24,7 @@ use crate::staging::Turn;
 use crate::versions::Versions;
 use crate::view::StateView;
 use pannier_model::workflow::Step;
-use pannier_model::{AllocId, Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
+use pannier_model::{AllocId, Allocation, Deployment, EvalId, EvalTrigger, Job, JobRef, JobType, Node, NodeId, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 pub use allocation_state::{has_started, is_away, waits_for_nodes};
@@ -42,7 +42,7 @@ pub struct Context<'a> {
     /// The evaluations being processed. If a follow-up is among them, its time has come.
     pub due: &'a BTreeSet<EvalId>,
     /// Follow-up evaluations of the job that still wait for their time.
-    pub waiting: &'a BTreeSet<EvalId>,
+    pub waiting: &'a BTreeMap<EvalId, EvalTrigger>,
     /// The deployment of the newest specification: in progress, paused or failed.
     pub deployment: Option<&'a Deployment>,
     /// Allocations that must stop because a volume is held, or is no longer on their node.
@@ -108,6 +108,11 @@ impl Context<'_> {
 
     fn node(&self, id: NodeId) -> Option<Arc<Node>> {
         self.view.node(id)
+    }
+
+    /// Whether an evaluation waits for the time to reschedule the allocation. One from an earlier disconnect waits for another time.
+    fn has_reschedule_timer(&self, allocation: &Allocation) -> bool {
+        allocation.history.follow_up_eval.and_then(|timer| self.waiting.get(&timer)) == Some(&EvalTrigger::AllocFailure)
     }
 
     /// Whether the allocation keeps its place on a node that went away before it reported a start.

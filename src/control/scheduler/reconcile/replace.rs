@@ -118,7 +118,7 @@ impl Replacements<'_, '_> {
         let mut left = free;
         for allocation in sorted.kept {
             if allocation.is_client_terminal() {
-                let is_due_later = allocation.history.follow_up_eval.is_some_and(|eval| self.context.waiting.contains(&eval));
+                let is_due_later = self.context.has_reschedule_timer(&allocation);
                 changes.waits |= is_due_later || (self.rollout.owns(&allocation) && allocation.health().is_none());
             } else {
                 changes.keep.push(allocation);

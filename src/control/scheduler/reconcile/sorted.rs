@@ -50,7 +50,7 @@ pub fn sort<'a>(
             AllocationState::Failed(_) if rollout.is_of_failed_deployment(allocation) => sorted.kept.push(Arc::clone(allocation)),
             AllocationState::Failed(RescheduleDecision::Later(at)) => {
                 sorted.kept.push(Arc::clone(allocation));
-                if !allocation.history.follow_up_eval.is_some_and(|eval| context.waiting.contains(&eval)) {
+                if !context.has_reschedule_timer(allocation) {
                     sorted.later.push(WaitingAllocation { alloc: Arc::clone(allocation), at: Some(at), disconnected: false });
                 }
             }

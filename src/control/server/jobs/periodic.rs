@@ -15,7 +15,7 @@ use tracing::info;
 use super::children;
 use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::{Server, ServerError};
-use pannier_model::{Job, JobKey, JobStatus};
+use pannier_model::{Job, JobKey};
 use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::clock::Timestamp;
 
@@ -89,8 +89,8 @@ impl Launcher {
 fn launch(state: &State, job: &Arc<Job>, due: Timestamp, rewinds: Option<Timestamp>, now: Timestamp) -> Launch {
     let periodic = job.periodic.as_ref();
     let missed_more = periodic.and_then(|periodic| periodic.next_launch(due)).is_some_and(|second| second <= now);
-    let is_skipped =
-        periodic.is_some_and(|periodic| periodic.prohibit_overlap) && state.children(&job.key).any(|child| child.status != JobStatus::Dead);
+    let prohibits_overlap = periodic.is_some_and(|periodic| periodic.prohibit_overlap);
+    let is_skipped = prohibits_overlap && state.children(&job.key).any(|run| state.unfinished_status(run).is_some());
     let scheduled = if missed_more { Timestamp(now.seconds() * 1_000_000_000) } else { due };
     Launch { parent: Arc::clone(job), scheduled, is_skipped, rewinds }
 }
@@ -266,6 +266,26 @@ mod tests {
             Command::DeregisterJob { key, purge: false, evaluation: None, no_shutdown_delay: false, at: minutes(17), submitter: None };
         state.must(stop);
         assert_eq!(lead(&mut state, minutes(17), minutes(20), MINUTE), ["backup/periodic-1200"]);
+    }
+
+    #[test]
+    fn a_stopped_run_counts_until_its_task_has_ended() {
+        let mut state = State::default();
+        state.add_node(1, minutes(0));
+        let mut job = periodic(&["*/5 * * * *"]);
+        job.periodic.as_mut().unwrap().prohibit_overlap = true;
+        state.register(job, minutes(1));
+        assert_eq!(lead(&mut state, minutes(5), minutes(5), MINUTE), ["backup/periodic-300"]);
+        let key = JobKey::new("default", "backup/periodic-300");
+        let run = Arc::clone(state.job(&key).unwrap());
+        state.execute(fixtures::placing(&run, pannier_model::NodeId(1), 0, 1, 7));
+        let allocation = state.allocations().next().unwrap().id;
+        let at = minutes(6);
+        state.must(Command::DeregisterJob { key, purge: false, evaluation: None, no_shutdown_delay: false, at, submitter: None });
+        state.stop(allocation, at);
+        assert_eq!(lead(&mut state, minutes(10), minutes(10), MINUTE), [""; 0]);
+        state.report(allocation, pannier_model::AllocClientStatus::Complete, minutes(11));
+        assert_eq!(lead(&mut state, minutes(15), minutes(15), MINUTE), ["backup/periodic-900"]);
     }
 
     #[test]

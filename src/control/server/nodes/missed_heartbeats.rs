@@ -11,6 +11,7 @@ use tracing::warn;
 use crate::controller::{Controller, OnError, RoundError};
 use crate::{Server, ServerError, evaluation_of};
 use pannier_model::{AllocClientStatus, Allocation, EvalTrigger, Evaluation, JobKey, Node, NodeId, NodeStatus};
+use pannier_scheduler::waits_for_nodes;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -153,11 +154,17 @@ fn new_status(state: &State, node: &Node) -> (NodeStatus, Option<Duration>) {
 
 /// The longest `lost_after` of the allocations that run, or may still run, on the node.
 fn longest_wait(state: &State, node: NodeId) -> Option<Duration> {
-    state
-        .allocations_on_node(node)
-        .filter(|row| row.is_retrying() || matches!(row.client_status, AllocClientStatus::Running | AllocClientStatus::Unknown))
-        .filter_map(|row| state.specification(&row.job)?.group(&row.group)?.disconnect.lost_after)
-        .max()
+    let wait = |row: &Arc<Allocation>| {
+        let group = state.specification(&row.job)?.group(&row.group)?;
+        let may_run = match row.client_status {
+            AllocClientStatus::Running | AllocClientStatus::Unknown => true,
+            // The node may have started it without a report, and this group must not run twice.
+            AllocClientStatus::Pending => waits_for_nodes(group),
+            AllocClientStatus::Complete | AllocClientStatus::Failed | AllocClientStatus::Lost => false,
+        };
+        if may_run || row.is_retrying() { group.disconnect.lost_after } else { None }
+    };
+    state.allocations_on_node(node).filter_map(wait).max()
 }
 
 #[cfg(test)]
@@ -185,6 +192,20 @@ mod tests {
         let found = late_placements.evaluations(&state, at);
         assert_eq!(found.iter().map(|evaluation| &evaluation.job).collect::<Vec<_>>(), [&job.key]);
         assert_eq!(late_placements.evaluations(&state, at), []);
+    }
+
+    #[test]
+    fn work_that_must_not_run_twice_is_waited_for_before_its_first_report() {
+        for (attempts, expected) in [(0, NodeStatus::Disconnected), (1, NodeStatus::Down)] {
+            let mut state = State::default();
+            state.add_node(1, Timestamp(1));
+            let mut job = fixtures::job("once", JobType::Batch, 1);
+            job.groups[0].disconnect.lost_after = Some(Duration::from_secs(60));
+            job.groups[0].reschedule.attempts = attempts;
+            let job = state.register(job, Timestamp(1));
+            state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 7));
+            assert_eq!(new_status(&state, state.node(NodeId(1)).unwrap()).0, expected);
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod plan_pipeline;
 mod small_jobs;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::timers;
 use crate::View;
 use pannier_model::namespace::Namespace;
 use pannier_model::quota::Quota;
@@ -27,6 +28,8 @@ pub struct Pending {
     waiting: BTreeSet<(Timestamp, EvalId)>,
     /// The waiting evaluations but the timers of workflows, by creation time. They are due if the clock is set back before it.
     follow_ups: BTreeSet<(Timestamp, EvalId)>,
+    /// Jobs that may have obsolete timers.
+    timers_to_check: BTreeSet<JobKey>,
     pub backlog: Backlog,
     /// Jobs whose priority was lowered. Their instances get the new priority one by one.
     less_urgent: BTreeSet<JobKey>,
@@ -67,6 +70,7 @@ impl Pending {
     }
 
     fn note_change(&mut self, state: &State, change: &Change, index: u64) {
+        self.timers_to_check.extend(timers::affected_job(change).cloned());
         match change {
             Change::Evaluation { before, after } => {
                 if let Some(row) = before {
@@ -144,6 +148,9 @@ impl Pending {
         match (evaluation.status, evaluation.wait_until) {
             (EvalStatus::Pending, Some(at)) => {
                 self.waiting.insert((at, evaluation.id));
+                if timers::is_for_allocations(evaluation) {
+                    self.timers_to_check.insert(evaluation.job.clone());
+                }
                 if evaluation.previous.is_some() || evaluation.deployment_id.is_some() {
                     self.follow_ups.insert((evaluation.create_time, evaluation.id));
                 }
@@ -205,6 +212,10 @@ impl Pending {
         {
             self.waiting.remove(&(at, id));
             self.due.insert(id);
+        }
+        // A plan in flight can still mark the allocations of a held job.
+        for key in self.timers_to_check.extract_if(.., |key| !is_held(key)) {
+            self.due.extend(timers::obsolete(state, &key));
         }
         let open = std::mem::take(&mut self.due).into_iter().filter_map(|id| state.evaluation(id)).filter(|row| !row.is_terminal());
         let (held, free): (Vec<_>, Vec<_>) = open.partition(|evaluation| is_held(&evaluation.job));

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod bursts;
+mod disconnects;
 mod early_plans;
 mod fair_shares;
 mod properties;

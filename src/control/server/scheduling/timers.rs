@@ -1,0 +1,56 @@
+//! Finds the timers that no allocation waits for any more. They are due at once, because an open evaluation keeps a run from ending.
+//!
+//! The leader decides this, and not `apply`: servers of all versions have to derive the same status from the same log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pannier_model::{AllocClientStatus, Allocation, EvalId, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, JobStatus};
+use pannier_state::{Change, State};
+
+/// Whether the evaluation waits for the end of `lost_after`, or for the time at which a run is rescheduled.
+pub(super) fn is_for_allocations(evaluation: &Evaluation) -> bool {
+    let is_retry_of_run = evaluation.trigger == EvalTrigger::AllocFailure && evaluation.job_type.is_batch();
+    let is_timer = evaluation.status == EvalStatus::Pending && evaluation.wait_until.is_some();
+    is_timer && (is_retry_of_run || evaluation.trigger == EvalTrigger::MaxDisconnectTimeout)
+}
+
+/// The job whose timers may be obsolete after this change.
+pub(super) fn affected_job(change: &Change) -> Option<&JobKey> {
+    match change {
+        Change::Allocation { before: Some(before), after, .. } if before.history.follow_up_eval.is_some() => {
+            let statuses = |row: &Allocation| (row.client_status, row.desired_status);
+            (after.as_deref().map(statuses) != Some(statuses(before))).then_some(&before.job.key)
+        }
+        Change::Job { key, before: Some(_), after: Some(after), .. } if after.status == JobStatus::Pending => Some(key),
+        _ => None,
+    }
+}
+
+pub(super) fn obsolete(state: &State, key: &JobKey) -> Vec<EvalId> {
+    let timers: Vec<_> = state.evaluations_of_job(key).filter(|row| is_for_allocations(row)).collect();
+    let Some(job) = state.job(key).filter(|_| !timers.is_empty()) else { return Vec::new() };
+    let mut newest = BTreeMap::new();
+    for row in state.allocations_of_job(key) {
+        let create_index = newest.entry((&row.group, row.index)).or_insert(0);
+        *create_index = row.create_index.max(*create_index);
+    }
+    let mut for_return = BTreeSet::new();
+    let mut for_retry = BTreeSet::new();
+    for row in state.allocations_of_job(key).filter(|row| !row.is_server_terminal()) {
+        if row.client_status == AllocClientStatus::Unknown {
+            for_return.extend(row.history.follow_up_eval);
+        } else if may_be_retried(job, row) && newest[&(&row.group, row.index)] == row.create_index {
+            for_retry.extend(row.history.follow_up_eval);
+        }
+    }
+    let is_awaited = |timer: &Evaluation| match timer.trigger {
+        EvalTrigger::MaxDisconnectTimeout => for_return.contains(&timer.id),
+        _ => for_retry.contains(&timer.id),
+    };
+    timers.into_iter().filter(|timer| !is_awaited(timer)).map(|timer| timer.id).collect()
+}
+
+fn may_be_retried(job: &Job, row: &Allocation) -> bool {
+    let is_unreplaced_failure = row.client_status == AllocClientStatus::Failed && row.history.next.is_none();
+    is_unreplaced_failure && job.group(&row.group).is_some_and(|group| row.has_attempts_left(&group.reschedule))
+}
