@@ -50,7 +50,8 @@ fn collection_leaves_a_mounted_share_alone() {
 
 #[test]
 fn a_sticky_disk_outlasts_the_restore_of_a_state_without_its_allocation() {
-    let (agent, sticky) = (start(""), "ephemeral_disk { sticky = true }");
+    let mut agent = start("");
+    let sticky = "ephemeral_disk { sticky = true }";
     let snapshot = |verb, name| agent.cli_ok(&["operator", "snapshot", verb, agent.dir.path().join(name).to_str().unwrap()]);
     snapshot("save", "empty");
     agent.run_job(&job(sticky, 1000));
@@ -74,6 +75,32 @@ fn a_sticky_disk_outlasts_the_restore_of_a_state_without_its_allocation() {
     agent.wait("the condition", || agent.cli_ok(&["status"]).contains("has sticky disks"));
     agent.run_job(&job(sticky, 1000));
     assert!(data(&agent, &[&fourth]).join("file").exists());
+
+    agent.kill_agent();
+    agent.launch();
+    agent.wait("the removal of what the successor has left", || !fourth.with_file_name("logs").exists());
+    assert!(!agent.data_dir().join("alloc/unclaimed").exists());
+}
+
+#[test]
+fn files_outlast_the_loss_of_the_journal() {
+    let mut agent = start("");
+    agent.run_job(&job("", 1000));
+    let file = data(&agent, &[]).join("file");
+    fs::write(&file, "only copy").unwrap();
+    let before = agent.main_pids();
+    agent.kill_agent();
+    fs::rename(agent.data_dir().join("client/journal"), agent.data_dir().join("old-journal")).unwrap();
+    agent.launch();
+    agent.wait("the restart", || agent.main_pids().iter().any(|pid| !before.contains(pid)));
+    assert!(file.exists());
+
+    let directory = agent.data_dir().join("alloc/00000000-0000-0000-0000-000000000001");
+    fs::create_dir(&directory).unwrap();
+    fs::write(directory.join("file"), "only copy").unwrap();
+    agent.kill_agent();
+    agent.launch();
+    agent.wait("the condition", || agent.cli_ok(&["status"]).contains("alloc/unclaimed"));
 }
 
 #[test]

@@ -35,6 +35,7 @@ mod recovery;
 mod releases;
 mod rolling_restarts;
 mod run_archive;
+mod run_results;
 mod server_images;
 mod site_address;
 mod sites;

@@ -240,6 +240,7 @@ impl Seeds {
         }
         let launch = LaunchPlan {
             leases: Vec::new(),
+            results: None,
             version: LAUNCH_PLAN_VERSION,
             driver: "raw_exec".into(),
             kind: LaunchKind::Process(ProcessPlan {

@@ -78,6 +78,7 @@ impl Bench {
         };
         LaunchPlan {
             leases: Vec::new(),
+            results: None,
             version: LAUNCH_PLAN_VERSION,
             driver: "raw_exec".to_owned(),
             kind: LaunchKind::Process(process),

@@ -120,6 +120,7 @@ impl TaskDriver for FakeHost {
                 logs: LogPlan { dir: context.logs_dir.clone(), task: context.task.clone(), max_files: 1, max_file_size: 1, disabled: true },
                 cgroup: None,
                 leases: Vec::new(),
+                results: None,
             })
         })
     }

@@ -76,6 +76,12 @@ pub struct Outcome {
     pub ended: Option<Timestamp>,
     /// `None`: the task has not ended, or nobody has seen how.
     pub tasks: BTreeMap<String, Option<TaskEnd>>,
+    /// The bytes that the files of each stream, such as `web.stdout`, had at the end of a run. Streams without a record are missing.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stream_sizes: BTreeMap<String, u64>,
+    /// The record of these sizes is damaged, so the streams cannot be checked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub are_sizes_lost: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

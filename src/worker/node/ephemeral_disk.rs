@@ -65,6 +65,8 @@ pub fn count_too(dirs: &AllocDir, run_dir: &Path) -> io::Result<()> {
 /// Removes an allocation's directories and their limit.
 pub fn remove(dirs: &AllocDir) -> io::Result<()> {
     let project = Project::of_directory(dirs.root());
+    dirs.incoming().remove()?;
+    dirs.partial().remove()?;
     dirs.remove()?;
     match (project, dirs.root().parent()) {
         (Some(project), Some(above)) => project.forget(above),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::journal::JournalError;
 use super::offline_restart::RestartRefusal;
+use super::results::DamagedResult;
 use pannier_model::{AllocId, VolumeId};
 use pannier_runtime::exec::ExecError;
 
@@ -42,4 +43,6 @@ pub enum NodeError {
     Exec(#[from] ExecError),
     #[error("the node is shutting down")]
     ShuttingDown,
+    #[error(transparent)]
+    DamagedResult(#[from] DamagedResult),
 }

@@ -11,6 +11,7 @@ use nix::sys::stat::Mode;
 
 use super::alloc_dir::{PRIVATE_DIRS, SHARED};
 use super::beneath;
+use super::results::Sizes;
 use pannier_files::confined::{self, Links};
 use pannier_util::clock::Timestamp;
 
@@ -48,11 +49,17 @@ pub struct FileInfo {
 #[derive(Clone, Debug)]
 pub struct AllocFiles {
     root: PathBuf,
+    checks_sizes: bool,
 }
 
 impl AllocFiles {
     pub fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self { root, checks_sizes: false }
+    }
+
+    /// Like [`Self::new`], but refuses a file of a run's result whose size has changed since the end of the run.
+    pub(crate) fn checked(root: PathBuf) -> Self {
+        Self { root, checks_sizes: true }
     }
 
     /// Entries of a directory, sorted by name. Private directories of tasks are listed but cannot be opened.
@@ -75,6 +82,7 @@ impl AllocFiles {
     pub fn stat(&self, path: &Path) -> Result<FileInfo, FilesError> {
         let file = self.open(path, OFlag::empty())?;
         let metadata = file.metadata().map_err(|source| FilesError::Io { path: path.to_owned(), source })?;
+        self.check_size(path, &metadata)?;
         let name = path.file_name().map_or_else(|| "/".to_owned(), |name| name.to_string_lossy().into_owned());
         Ok(FileInfo::new(name, &metadata))
     }
@@ -91,8 +99,18 @@ impl AllocFiles {
         if !metadata.is_file() {
             return Err(FilesError::NotRegular(path.to_owned()));
         }
+        self.check_size(path, &metadata)?;
         file.seek(SeekFrom::Start(offset)).map_err(io)?;
         Ok(file)
+    }
+
+    fn check_size(&self, path: &Path, metadata: &std::fs::Metadata) -> Result<(), FilesError> {
+        if !self.checks_sizes || !metadata.is_file() {
+            return Ok(());
+        }
+        let plain: PathBuf = path.components().filter(|part| !matches!(part, Component::RootDir | Component::CurDir)).collect();
+        let checked = Sizes::load(&self.root).and_then(|sizes| sizes.check_file(&plain, metadata.len()));
+        checked.map_err(|damage| FilesError::Io { path: path.to_owned(), source: io::Error::new(io::ErrorKind::InvalidData, damage) })
     }
 
     fn open(&self, path: &Path, flags: OFlag) -> Result<File, FilesError> {

@@ -20,7 +20,7 @@ use super::node_meta::{self, Changes};
 use super::reachability;
 use super::reboot;
 use super::remote_disk;
-use super::results;
+use super::results::{self, Sizes};
 use super::runners::Runners;
 use super::secrets_dir;
 use super::shared::Shared;
@@ -271,15 +271,15 @@ impl NodeHandle {
     /// Access to its files for people. A run that was removed still has its result files.
     pub fn files(&self, alloc: AllocId) -> Result<AllocFiles, NodeError> {
         match results::archived(&self.shared, alloc) {
-            Ok(Some(kept)) => Ok(AllocFiles::new(kept)),
-            Ok(None) => Ok(AllocFiles::new(self.dirs(alloc)?.root().to_owned())),
+            Ok(Some(kept)) => Ok(AllocFiles::checked(kept)),
+            Ok(None) => Ok(AllocFiles::checked(self.dirs(alloc)?.root().to_owned())),
             Err(source) => Err(NodeError::Directory { path: self.shared.config.alloc_root(), source }),
         }
     }
 
     /// Its result files as a tar archive. `None`: this node does not have them any more.
     pub async fn result(&self, alloc: AllocId) -> Result<Option<Export>, NodeError> {
-        results::export(&self.shared, alloc).await.map_err(|source| NodeError::Directory { path: self.shared.config.alloc_root(), source })
+        results::export(&self.shared, alloc).await
     }
 
     /// Reads the logs of a task. A reader that follows ends when the task is dead and all was read.
@@ -293,6 +293,9 @@ impl NodeHandle {
         // The logs of an allocation that is being removed are in the archive. They must not seem empty.
         if view.over && view.task_states[&task].started_at.is_some() && !dirs.logs().exists() {
             return Err(NodeError::UnknownAllocation(alloc));
+        }
+        if view.over {
+            Sizes::load(dirs.root())?.check_stream(&format!("{task}.{}", request.stream.name()))?;
         }
         let runner = self.runners.get(alloc);
         let is_alive = move |view: AllocView| view.task_states.get(&task).is_some_and(|state| state.state != TaskRunState::Dead);

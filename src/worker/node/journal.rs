@@ -52,7 +52,7 @@ impl Persisted for TaskRecord {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JournalError {
-    #[error("the node's journal {path} is damaged: {problem}; move it away to start without it (what runs is then stopped)", path = path.display())]
+    #[error("the node's journal {path} is damaged: {problem}; move it away to start without it (tasks then restart, with their files)", path = path.display())]
     Corrupt { path: PathBuf, problem: String },
     #[error("the node's journal {path} cannot be written: {problem}", path = path.display())]
     NotWritable { path: PathBuf, problem: String },

@@ -1,7 +1,8 @@
 //! Keeps the sticky disk of an allocation that the servers no longer know, as after the restore of an older state.
 //!
 //! No later allocation names it as its predecessor. So the next one of the same instance on this node takes its files. A file
-//! `kept-disks/ALLOCATION` with its index and its instance marks the directory until then.
+//! `kept-disks/ALLOCATION` with its index and its instance marks the directory until then. It then becomes `ALLOCATION.taken`, which
+//! orders the removal of the rest.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,10 +11,13 @@ use std::path::PathBuf;
 
 use super::alloc_dir::AllocDir;
 use super::alloc_runner::AllocView;
+use super::anonymous_volumes::lost;
 use super::config::NodeConfig;
 use super::{ephemeral_disk, identity};
 use pannier_model::{AllocId, Allocation};
 use pannier_rpc::{Assignment, AssignmentBatch};
+
+const TAKEN: &str = ".taken";
 
 pub struct KeptDisks {
     marks: PathBuf,
@@ -76,14 +80,35 @@ impl KeptDisks {
             Some((index.parse().ok()?, mark.file_name().to_str()?.parse().ok()?))
         };
         let kept: BTreeSet<(u64, AllocId)> = fs::read_dir(&self.marks).into_iter().flatten().flatten().filter_map(read).collect();
-        for (_, id) in kept.into_iter().rev() {
-            // The restore of a newer state may bring the allocation itself back.
-            if id == assignment.allocation.id || ephemeral_disk::take_over(&AllocDir::new(&self.alloc_root, id), to, assignment)? {
+        // The restore of a newer state may bring the allocation itself back.
+        let own = assignment.allocation.id;
+        for mark in [self.marks.join(own.to_string()), self.taken_mark(own)].into_iter().filter(|mark| mark.exists()) {
+            fs::remove_file(mark)?;
+        }
+        for (_, id) in kept.into_iter().rev().filter(|(_, id)| *id != own) {
+            if ephemeral_disk::take_over(&AllocDir::new(&self.alloc_root, id), to, assignment)? {
                 // The next start of the agent removes the rest, which the allocation's runner may still use now.
-                fs::remove_file(self.marks.join(id.to_string()))?;
+                fs::rename(self.marks.join(id.to_string()), self.taken_mark(id))?;
             }
         }
         Ok(())
+    }
+
+    /// Removes what is left of the allocations whose disks were taken, unless they are `journalled`.
+    pub fn remove_taken(&self, journalled: &BTreeSet<AllocId>) {
+        let taken = |mark: fs::DirEntry| mark.file_name().to_str()?.strip_suffix(TAKEN)?.parse::<AllocId>().ok();
+        for id in fs::read_dir(&self.marks).into_iter().flatten().flatten().filter_map(taken).filter(|id| !journalled.contains(id)) {
+            let removed = lost::keep_written(&self.alloc_root, id)
+                .and_then(|()| ephemeral_disk::remove(&AllocDir::new(&self.alloc_root, id)))
+                .and_then(|()| fs::remove_file(self.taken_mark(id)));
+            if let Err(error) = removed {
+                tracing::warn!(alloc = %id, %error, "cannot remove the directories of an allocation whose sticky disk was taken over");
+            }
+        }
+    }
+
+    fn taken_mark(&self, id: AllocId) -> PathBuf {
+        self.marks.join(format!("{id}{TAKEN}"))
     }
 }
 

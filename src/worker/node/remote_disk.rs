@@ -56,7 +56,7 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
         }
         let copied = retry_transfers(|| copy_once(shared, predecessor, &incoming)).await;
         if let Err(reason) = copied {
-            // The disk may be full. If this fails too, the next agent removes the directory.
+            // The disk may be full. If this fails too, the directory is removed with the allocation.
             let _ = blocking::run(move || incoming.partial().remove()).await;
             return Err(reason);
         }

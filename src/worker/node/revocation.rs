@@ -34,6 +34,7 @@ pub async fn erase(config: &NodeConfig, others: &[PathBuf]) {
         remove(path);
     }
     erase_private_directories(&config.alloc_root());
+    erase_private_directories(&super::unjournalled::unclaimed(&config.alloc_root()));
     // The journal is last, because only it names the templates.
     let path = client_dir.join("journal");
     if path.exists() {

@@ -18,6 +18,7 @@ use super::offline_revert::Reverts;
 use super::outage::OutageRecord;
 use super::reporter::Reports;
 use super::results::ResultArchive;
+use super::shared_sync::SharedSync;
 use super::task_api::TaskApis;
 use super::task_runner::prefetch::PrefetchedArtifacts;
 use super::task_runtime::Runtime;
@@ -57,6 +58,10 @@ pub struct Shared {
     pub reverts: Reverts,
     /// Limits how many allocations' directories are removed at once.
     pub removal_permits: Semaphore,
+    /// Syncs the root of the allocations after removals.
+    pub removal_sync: SharedSync,
+    /// Limits how many results are synced at once.
+    pub sync_permits: Semaphore,
     pub agent_env: BTreeMap<String, String>,
     pub started_at: Timestamp,
     /// Notified when facts of this machine have changed that the servers should know.

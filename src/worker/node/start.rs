@@ -1,7 +1,7 @@
 //! Starts a node: identity, journal, recovery of running tasks, and the background loops.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -28,12 +28,14 @@ use super::outage::OutageRecord;
 use super::reboot::boot_record::{Boot, BootRecord};
 use super::registration::Registration;
 use super::reporter::Reports;
-use super::results::ResultArchive;
+use super::results::{PARALLEL_SYNCS, ResultArchive};
 use super::runners::Runners;
 use super::secrets_dir;
 use super::shared::Shared;
+use super::shared_sync::SharedSync;
 use super::supervisor::Supervisor;
 use super::task_runtime::Runtime;
+use super::unjournalled::Unjournalled;
 use super::volumes::{self, NodeVolumes};
 use pannier_artifacts::{Fetcher, place};
 use pannier_model::AllocId;
@@ -47,7 +49,7 @@ use pannier_util::task::OwnedTask;
 pub struct Node;
 
 impl Node {
-    /// Opens the journal, recovers running tasks, removes leftovers without an owner, and starts to follow the servers. Does not wait for
+    /// Opens the journal, recovers running tasks, ends those that the journal lacks, and starts to follow the servers. Does not wait for
     /// the servers: a node without them keeps its tasks running.
     ///
     /// # Errors
@@ -102,6 +104,8 @@ impl Node {
             reports: Reports::default(),
             reverts: Reverts::load(&config),
             removal_permits: Semaphore::new(config.garbage.parallel_removals.into()),
+            removal_sync: SharedSync::new(config.alloc_root()),
+            sync_permits: Semaphore::new(PARALLEL_SYNCS),
             agent_env: std::env::vars_os()
                 .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
                 .collect(),
@@ -124,7 +128,8 @@ impl Node {
         }
         let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect();
         shared.runtime.sweep(&shared.config.run_root(), &known_runs).await;
-        sweep_directories(&shared.config.alloc_root(), &known_allocs, &KeptDisks::of(&shared.config));
+        KeptDisks::of(&shared.config).remove_taken(&known_allocs);
+        let unjournalled = Unjournalled::find(&shared.config, &known_allocs);
         super::anonymous_volumes::lost::remove_expired(&shared.config.alloc_root());
         // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
         for (runner, handle) in restored.iter().filter(|(_, handle)| handle.view().over) {
@@ -151,6 +156,7 @@ impl Node {
             runners: Arc::clone(&runners),
             registered: registered_receiver.clone(),
             forgotten: Arc::clone(&forgotten),
+            unjournalled,
         };
         let (reporting, watching) = (Arc::clone(&shared), Arc::clone(&shared));
         let mut first_registration = registered_receiver.clone();
@@ -191,21 +197,4 @@ fn make_directories(config: &NodeConfig) -> Result<(), NodeError> {
         alloc_dir::make(&dir, mode).map_err(|source| NodeError::Directory { path: dir, source })?;
     }
     Ok(())
-}
-
-/// Removes directories of allocations that the journal does not know. Keeps entries that are not named like an allocation.
-fn sweep_directories(root: &Path, known: &BTreeSet<AllocId>, kept: &KeptDisks) {
-    let Ok(entries) = std::fs::read_dir(root) else {
-        return;
-    };
-    for entry in entries.flatten() {
-        let id = entry.file_name().to_str().and_then(AllocDir::owner_of);
-        if id.is_none_or(|id| known.contains(&id) || kept.has(id)) {
-            continue;
-        }
-        secrets_dir::unmount(&entry.path());
-        if let Err(error) = pannier_files::removal::remove_tree(entry.path()) {
-            tracing::warn!(path = %entry.path().display(), %error, "cannot remove the directories of a forgotten allocation");
-        }
-    }
 }

@@ -16,6 +16,7 @@ use super::offline_start;
 use super::reconcile::{Action, may_repeat_removed, reconcile};
 use super::runners::Runners;
 use super::shared::Shared;
+use super::unjournalled::Unjournalled;
 use super::volumes;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate};
 use pannier_rpc::{AssignmentBatch, LinkError, NodeLink};
@@ -31,6 +32,7 @@ pub struct Supervisor {
     /// See [`super::registration::Registration::registered`].
     pub registered: watch::Receiver<Option<u64>>,
     pub forgotten: Arc<Notify>,
+    pub unjournalled: Unjournalled,
 }
 
 impl Supervisor {
@@ -102,6 +104,12 @@ impl Supervisor {
                     pannier_util::sync::lock(&self.shared.namespace_stays).update(&batch);
                     last_contact::store_for(&self.shared, &batch.assignments).await;
                     self.shared.volumes.update(&mut batch).await;
+                    if batch.complete {
+                        Box::pin(self.unjournalled.settle(&self.shared, &self.runners, &batch)).await;
+                    } else if self.unjournalled.is_named_in(&batch) {
+                        index = 0;
+                        continue;
+                    }
                     let mut known = self.known(&batch);
                     if index == 0 {
                         listed_at = tokio::time::Instant::now();

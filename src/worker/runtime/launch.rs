@@ -25,6 +25,9 @@ pub struct LaunchPlan {
     /// The task runs only while all of these files are valid; see [`crate::lease`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<PathBuf>,
+    /// The directory of the allocation, if the task belongs to a run; see [`crate::results`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub results: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ pub mod lease;
 pub mod log_times;
 pub mod machine;
 pub mod program_pages;
+pub mod results;
 pub mod shim;
 pub mod umask;
 pub mod user;

@@ -52,12 +52,14 @@ impl Output {
 
 enum Found {
     Output(Output),
+    /// The logs lack bytes that they had at the end of the run.
+    Damaged,
     Nothing,
     NoAnswer,
 }
 
 /// # Errors
-/// 410 if the node no longer has the logs, and 503 if it does not answer and there is no copy.
+/// 410 if the node no longer has the logs. Unless there is a copy: 500 if they are damaged, and 503 if the node does not answer.
 pub(crate) async fn read(call: &Call, record: &RunRecord, task: &RunTask, stream: Stream, max_bytes: usize) -> Result<Output, ApiError> {
     let mut query = Query {
         namespace: record.key.namespace.to_string(),
@@ -71,17 +73,26 @@ pub(crate) async fn read(call: &Call, record: &RunRecord, task: &RunTask, stream
         ..Query::default()
     };
     let (mut others, _) = nodes::select(&call.api.server.store().load());
+    let mut is_damaged = false;
     if others.remove(&task.node) {
         match search(call, &BTreeSet::from([task.node]), query.clone(), max_bytes).await {
             Found::Output(output) => return Ok(output),
             Found::Nothing => return Err(ApiError::new(StatusCode::GONE, "the node no longer has the logs of this run")),
+            Found::Damaged => is_damaged = true,
             Found::NoAnswer => {}
         }
     }
     // No node that is asked has the originals, so all copies count.
     query.live_nodes = Some(Vec::new());
-    if let Found::Output(output) = search(call, &others, query, max_bytes).await {
-        return Ok(output);
+    match search(call, &others, query, max_bytes).await {
+        // A copy that is cut short of the limit does not make up for the damage.
+        Found::Output(output) if !is_damaged || !output.is_cut || output.bytes.len() == max_bytes => return Ok(output),
+        _ if is_damaged => {
+            let message =
+                format!("the {} of this run is damaged or incomplete on node {}; repeat the run", stream.name(), short(task.node));
+            return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message));
+        }
+        _ => {}
     }
     let message = format!("node {} does not answer, and no other node has a copy of the logs of this run", short(task.node));
     Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message))
@@ -92,15 +103,23 @@ async fn search(call: &Call, asked: &BTreeSet<NodeId>, mut query: Query, max_byt
     let mut size = 0;
     let mut has_end = false;
     let mut may_lack_lines = false;
+    let mut was_dropped = false;
+    let mut recorded_size = 0;
+    let mut are_sizes_lost = false;
+    let stream_name = format!("{}.{}", query.task, query.stream.map_or("", Stream::name));
     while size <= max_bytes {
         let (pages, missing) = Box::pin(collect(call, asked, |_| query.clone())).await;
         if pages.is_empty() {
             return Found::NoAnswer;
         }
         let page = merged(&query, pages.into_iter().map(|(_, page)| page));
-        let was_dropped = page.runs.iter().any(|run| page.dropped_until >= Some(run.instance.created));
+        was_dropped |= page.runs.iter().any(|run| page.dropped_until >= Some(run.instance.created));
         may_lack_lines |= was_dropped || page.damaged > 0 || !missing.is_empty();
-        has_end |= page.runs.iter().any(|run| run.outcome.ended.is_some());
+        for run in &page.runs {
+            has_end |= run.outcome.ended.is_some();
+            are_sizes_lost |= run.outcome.are_sizes_lost;
+            recorded_size = recorded_size.max(run.outcome.stream_sizes.get(&stream_name).copied().unwrap_or(0));
+        }
         size += page.lines.iter().map(|line| line.bytes.len()).sum::<usize>();
         lines.extend(page.lines);
         let Some(next) = page.next else { break };
@@ -110,6 +129,10 @@ async fn search(call: &Call, asked: &BTreeSet<NodeId>, mut query: Query, max_byt
         return Found::Nothing;
     }
     let mut output = Output::of_lines(lines, max_bytes);
+    let is_short = (output.bytes.len() as u64) < recorded_size.min(max_bytes as u64);
+    if are_sizes_lost || (is_short && !was_dropped) {
+        return Found::Damaged;
+    }
     output.is_cut |= may_lack_lines || !has_end;
     Found::Output(output)
 }

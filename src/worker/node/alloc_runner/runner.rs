@@ -1,10 +1,10 @@
 //! The async loop that runs one allocation.
 //!
 //! Every event arrives as an [`AllocMessage`], and is an input for the state machines of the tasks. Their effects are carried out in this
-//! order: stops and signals, which need no journal; then the changed records are written to the journal; then tasks are launched, handles
-//! are released, and the servers get a report. So after a crash at any point, the journal knows of every task that was launched. If the
-//! journal cannot be written or hangs, the servers get the report all the same. Only the directories of a new allocation may be created
-//! during the write.
+//! order: stops and signals, which need no journal; then the result of a run is synced, and the changed records are written to the journal;
+//! then tasks are launched, handles are released, and the servers get a report. So after a crash at any point, the journal knows of every
+//! task that was launched. If the journal cannot be written or hangs, the servers get the report all the same. Only the directories of a
+//! new allocation may be created during the write.
 
 mod ended;
 mod halt;
@@ -48,6 +48,7 @@ use pannier_rpc::Assignment;
 use pannier_runtime::driver::TaskHandle;
 use pannier_util::blocking;
 use pannier_util::clock::{SteadyClock, Timestamp};
+use pannier_util::errors::OrLog as _;
 use pannier_util::random::random_u128;
 
 /// Time for the servers to answer after the agent's start.
@@ -344,6 +345,8 @@ impl AllocRunner {
     }
 
     /// Removes the ended allocation from this node. Returns `false` if this has to be repeated.
+    ///
+    /// The journal's entry goes last, because only it lets the next agent finish the removal.
     async fn remove(&mut self) -> bool {
         self.release_cache();
         while self.work.join_next().await.is_some() {}
@@ -358,11 +361,14 @@ impl AllocRunner {
             crate::results::keep(&shared, &view);
             lost::keep(&shared.config.alloc_root(), &view.assignment).and_then(|()| ephemeral_disk::remove(&dirs))
         };
-        let removed = blocking::run(remove).await;
+        let removed = blocking::run(remove).await.flatten();
         drop(permit);
-        if let Ok(Err(error)) = removed {
-            tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");
+        if let Err(error) = removed {
+            tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; the agent's next start tries again");
+            return true;
         }
+        // A power cut could bring the directories back. A full disk may refuse the sync, and needs the removal all the more.
+        self.shared.removal_sync.sync().await.or_log();
         match self.shared.journal.remove(self.id()).await {
             Ok(()) | Err(JournalError::Closed) => true,
             Err(error) => {

@@ -13,7 +13,7 @@ use crate::alloc_network::AttachedNetwork;
 use crate::task_runner::event;
 use crate::task_runner::{TaskEffect, TaskInput, TaskMachine, TaskRecord};
 use crate::templates::Freshness;
-use pannier_model::{TaskState, Text};
+use pannier_model::{TaskRunState, TaskState, Text};
 use pannier_runtime::driver::{ExitRecord, Recovered, TaskHandle};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
@@ -196,6 +196,16 @@ impl Tasks {
     /// The earliest time at which a task's state machine wants to run.
     pub fn deadline(&self) -> Option<Timestamp> {
         self.slots.values().filter_map(|slot| slot.machine.deadline()).min()
+    }
+
+    /// The tasks that have ended for good, which the journal does not know yet.
+    pub fn newly_dead(&self) -> Vec<Text> {
+        let dead = self.slots.iter().filter(|(_, slot)| slot.machine.is_dead() && slot.journalled.state.state != TaskRunState::Dead);
+        dead.map(|(name, _)| name.clone()).collect()
+    }
+
+    pub fn records(&self) -> Vec<(Text, TaskRecord)> {
+        self.slots.iter().map(|(name, slot)| (name.clone(), slot.record())).collect()
     }
 
     /// Records that the journal does not have yet.

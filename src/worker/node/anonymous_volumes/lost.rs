@@ -29,11 +29,16 @@ pub fn keep(alloc_root: &Path, assignment: &Assignment) -> io::Result<()> {
     if !((was_lost || ran_beside_another) && are_kept(assignment)) {
         return Ok(());
     }
-    let volumes = kept_root::volumes(AllocDir::new(alloc_root, row.id).root());
+    keep_written(alloc_root, row.id)
+}
+
+/// Sets the volumes of an allocation aside, if a container has written to them.
+pub fn keep_written(alloc_root: &Path, id: AllocId) -> io::Result<()> {
+    let volumes = kept_root::volumes(AllocDir::new(alloc_root, id).root());
     if !fs::read_dir(&volumes).into_iter().flatten().flatten().any(|task| has_written_file(&task.path(), "".as_ref())) {
         return Ok(());
     }
-    set_aside(alloc_root, row.id)
+    set_aside(alloc_root, id)
 }
 
 /// Where [`set_aside`] puts the volumes of an allocation.

@@ -6,10 +6,10 @@ use nix::sys::statvfs::statvfs;
 
 use super::{Facts, read};
 use crate::config::NodeConfig;
-use crate::disk_watch;
 use crate::kept_disks::KeptDisks;
+use crate::{disk_watch, unjournalled};
 use pannier_model::MebiBytes;
-use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS};
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, UNCLAIMED_FILES};
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let root = config.alloc_root();
@@ -33,7 +33,7 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     facts.resources.disk = config.disk_total.unwrap_or(MebiBytes(offered >> 20));
 }
 
-/// Reports a disk that is nearly full.
+/// Reports a disk that is nearly full, and the files that wait for an operator.
 pub fn add_problem(facts: &mut Facts, config: &NodeConfig) {
     if disk_watch::is_low(&config.alloc_root()) {
         facts.set(DISK_PROBLEM, "the disk is nearly full");
@@ -41,6 +41,10 @@ pub fn add_problem(facts: &mut Facts, config: &NodeConfig) {
     let kept = KeptDisks::of(config).list();
     if !kept.is_empty() {
         facts.set(KEPT_DISKS, &kept.join(", "));
+    }
+    let unclaimed = unjournalled::unclaimed(&config.alloc_root());
+    if std::fs::read_dir(&unclaimed).is_ok_and(|mut entries| entries.next().is_some()) {
+        facts.set(UNCLAIMED_FILES, &unclaimed.display());
     }
 }
 

@@ -120,7 +120,8 @@ fn archive(shared: &Shared, view: &AllocView, is_last: bool) -> io::Result<()> {
     }
     let (job, group) = (&view.assignment.job, view.assignment.job.group(&view.assignment.allocation.group));
     if is_last && group.is_some_and(|group| group.tasks.iter().any(|task| is_archived(job, group, task))) {
-        shared.logs.archive.append(&Header { instance, content: Content::Outcome(live::outcome(view)) }, &Chunk::default())?;
+        let outcome = live::outcome_with_sizes(shared, view);
+        shared.logs.archive.append(&Header { instance, content: Content::Outcome(outcome) }, &Chunk::default())?;
     }
     Ok(())
 }

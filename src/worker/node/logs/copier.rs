@@ -185,7 +185,7 @@ fn read_allocation(logs: &Logs, id: AllocId, positions: &mut Positions, records:
     let (job, group) = (&view.assignment.job, view.assignment.job.group(&view.assignment.allocation.group));
     // If this node dies, the other one can still list the allocation.
     if (view.over || is_new) && group.is_some_and(|group| group.tasks.iter().any(|task| is_archived(job, group, task))) {
-        let mut outcome = live::outcome(&view);
+        let mut outcome = live::outcome_with_sizes(&logs.shared, &view);
         if !view.over {
             AllocClientStatus::Unknown.name().clone_into(&mut outcome.status);
         }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::alloc_dir::AllocDir;
 use crate::alloc_runner::AllocView;
 use crate::files::{AllocFiles, FilesError};
+use crate::results::Sizes;
 use crate::shared::Shared;
 use pannier_logs::{CHUNK_SIZE, Chunk, Content, Extent, Header, Instance, MAX_LINE, Note, Outcome, Part, Search, Stream, TaskEnd};
 use pannier_model::log_settings::is_archived;
@@ -18,7 +19,7 @@ use pannier_rpc::Assignment;
 use pannier_runtime::log_times;
 use pannier_util::clock::Timestamp;
 
-pub const LOGS: &str = "alloc/logs";
+pub use pannier_runtime::results::LOGS;
 
 /// Limits for one file: the bytes of its times, and the chunks of one pass.
 pub const MAX_TIMES: u64 = 16 << 20;
@@ -86,7 +87,20 @@ pub fn outcome(view: &AllocView) -> Outcome {
         status: view.client_status.name().to_owned(),
         ended: view.over.then(|| finished.unwrap_or(view.assignment.allocation.modify_time)),
         tasks: view.task_states.iter().map(|(name, state)| (name.to_string(), end(state))).collect(),
+        ..Outcome::default()
     }
+}
+
+/// Like [`outcome`], with the recorded sizes of a run's streams. Blocks.
+pub fn outcome_with_sizes(shared: &Shared, view: &AllocView) -> Outcome {
+    let mut outcome = outcome(view);
+    if view.over {
+        match Sizes::load(AllocDir::new(&shared.config.alloc_root(), view.assignment.allocation.id).root()) {
+            Ok(sizes) => outcome.stream_sizes = sizes.stream_sizes(),
+            Err(_) => outcome.are_sizes_lost = true,
+        }
+    }
+    outcome
 }
 
 /// The files of all streams. Those of one stream are in their order.

@@ -241,6 +241,7 @@ impl Logs {
             if query.selects(&instance) && outcome.ended.is_none_or(|ended| ended + SETTLED_AFTER >= search.oldest()) {
                 let archived = archiver::positions(self.state(), view.assignment.allocation.id);
                 live::offer(&self.shared, &view, &instance, &archived, purpose, &mut search);
+                let outcome = if query.wants_runs { live::outcome_with_sizes(&self.shared, &view) } else { outcome };
                 offered.push(view);
                 search
                     .add(Part { header: Header { instance, content: Content::Outcome(outcome) }, load: Box::new(|| Ok(Chunk::default())) });

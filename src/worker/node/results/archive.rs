@@ -4,6 +4,7 @@
 //! <alloc root>/results/
 //!   <hour of the end>/index                      a line `<allocation> <bytes>` for each result; an empty one has 0
 //!   <hour of the end>/<allocation>/alloc/data    unless the result is empty, or was deleted for lack of room
+//!   <hour of the end>/<allocation>/.result-sizes see [`super::sizes`]
 //!   trash/                                       what is being deleted
 //! ```
 //!
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use super::RESULT_DIR;
+use super::sizes::RECORD;
 use crate::alloc_dir::SHARED;
 use pannier_files::removal::remove_tree;
 use pannier_model::AllocId;
@@ -41,8 +43,8 @@ impl ResultArchive {
         self.root.exists()
     }
 
-    /// Moves a directory of this many bytes here. With 0 bytes, only notes that the result is empty.
-    pub(super) fn add(&self, id: AllocId, ended: Timestamp, directory: &Path, bytes: u64) -> io::Result<()> {
+    /// Moves a result of this many bytes here from the `allocation`'s directory. With 0 bytes, only notes that the result is empty.
+    pub(super) fn add(&self, id: AllocId, ended: Timestamp, allocation: &Path, bytes: u64) -> io::Result<()> {
         let mut size = lock(&self.size);
         let hour = self.root.join(hour_of(ended).to_string());
         create_private(&hour)?;
@@ -54,7 +56,12 @@ impl ResultArchive {
         }
         let kept = hour.join(id.to_string());
         create_private(&kept.join(SHARED))?;
-        fs::rename(directory, kept.join(RESULT_DIR))?;
+        // A link needs no sync, and readers find the record in both places. An interrupted attempt may have made it.
+        match fs::hard_link(allocation.join(RECORD), kept.join(RECORD)) {
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::AlreadyExists) => return Err(error),
+            _ => {}
+        }
+        fs::rename(allocation.join(RESULT_DIR), kept.join(RESULT_DIR))?;
         *size = size.map(|size| size + bytes);
         Ok(())
     }
@@ -188,9 +195,8 @@ mod tests {
         let at = |hour: i64| Timestamp(hour * 3_600_000_000_000);
         let first = ResultArchive::new(dir.path());
         for (id, hour, bytes) in [(1, 9, 100), (2, 9, 0), (3, 9, 100), (4, 10, 100)] {
-            let data = dir.path().join("data");
-            fs::create_dir_all(&data).unwrap();
-            first.add(AllocId(id), at(hour), &data, bytes).unwrap();
+            fs::create_dir_all(dir.path().join(RESULT_DIR)).unwrap();
+            first.add(AllocId(id), at(hour), dir.path(), bytes).unwrap();
         }
         let archive = ResultArchive::new(dir.path());
         let kept = || (1..=4).filter(|id| archive.find(AllocId(*id)).unwrap().is_some()).collect::<Vec<u128>>();

@@ -78,6 +78,11 @@ pub fn lost(at: Timestamp, message: &str) -> TaskEvent {
     event(event_kind::TERMINATED, at, message.to_owned(), &[("lost", "true".to_owned())])
 }
 
+pub fn sync_failed(at: Timestamp, problem: &str) -> TaskEvent {
+    let message = format!("Cannot write the logs and result files to the node's disk: {problem}");
+    event(event_kind::DRIVER, at, message, &[("fails_task", "true".to_owned())])
+}
+
 /// Whether the task was [`lost`] and has not been restarted since. Events that explain the wait are skipped.
 pub fn is_lost(state: &TaskState) -> bool {
     state.events.iter().rfind(|event| *event.kind != *event_kind::DRIVER).is_some_and(|event| event.details.contains_key("lost"))

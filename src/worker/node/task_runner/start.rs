@@ -11,11 +11,13 @@ use super::pre_start::{self, Readiness};
 use crate::alloc_dir::AllocDir;
 use crate::anonymous_volumes::remote::{self, FetchError};
 use crate::anonymous_volumes::{late, written};
+use crate::results::Sizes;
 use pannier_isolation::plan::MountKind;
 use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind::DRIVER;
 use pannier_model::project::Defaults;
 use pannier_model::{AllocId, Task};
+use pannier_rpc::Assignment;
 use pannier_runtime::driver::{LaunchEvent, TaskContext, TaskHandle};
 use pannier_runtime::kept_root;
 use pannier_runtime::launch::{LaunchKind, LaunchPlan};
@@ -51,6 +53,11 @@ pub(super) async fn start(
         LaunchKind::Process(process) if request.ran_before => std::mem::take(&mut process.post_start),
         _ => Vec::new(),
     };
+    let Assignment { allocation, job } = &request.assignment;
+    if job.group(&allocation.group).is_some_and(|group| job.runs_to_end(group)) {
+        Sizes::discard(request.dirs.root()).or_log();
+        plan.results = Some(request.dirs.root().to_owned());
+    }
     let handle = request.shared.runtime.launch(&plan).await?;
     made.into_iter().for_each(|made| written::note_filled(&request.dirs, &request.task, made).or_log());
     if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {

@@ -220,6 +220,7 @@ impl TaskDriver for FakeDriver {
         async move {
             Ok(LaunchPlan {
                 leases: Vec::new(),
+                results: None,
                 version: 1,
                 driver: "fake".to_owned(),
                 kind: LaunchKind::Mock(MockPlan::default()),

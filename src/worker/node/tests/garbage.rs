@@ -3,7 +3,7 @@
 use super::*;
 use pannier_model::JobType;
 
-fn batch_job(id: &str) -> Job {
+pub(super) fn batch_job(id: &str) -> Job {
     Job { job_type: JobType::Batch, ..testing::service_job(id) }
 }
 
@@ -20,7 +20,7 @@ async fn run(machine: &Machine, assigned: &mut Vec<Assignment>, job: Job) -> Ass
     fresh
 }
 
-async fn until(is_reached: impl Fn() -> bool) {
+pub(super) async fn until(is_reached: impl Fn() -> bool) {
     let reached = async {
         while !is_reached() {
             tokio::task::yield_now().await;
@@ -29,7 +29,7 @@ async fn until(is_reached: impl Fn() -> bool) {
     tokio::time::timeout(TIMEOUT, reached).await.unwrap();
 }
 
-async fn removed(node: &NodeHandle, assignment: &Assignment) {
+pub(super) async fn removed(node: &NodeHandle, assignment: &Assignment) {
     until(|| node.allocation(assignment.allocation.id).is_none()).await;
 }
 
@@ -169,7 +169,7 @@ async fn servers_that_have_lost_the_end_get_it_again() {
 }
 
 /// The names in the tar archive of a result, or `None` if the node does not have it.
-async fn result_names(node: &NodeHandle, assignment: &Assignment) -> Option<Vec<String>> {
+pub(super) async fn result_names(node: &NodeHandle, assignment: &Assignment) -> Option<Vec<String>> {
     let export = node.result(assignment.allocation.id).await.unwrap()?;
     export.outcome.await.unwrap().unwrap();
     let mut archive = tar::Archive::new(export.archive);
@@ -200,5 +200,43 @@ async fn result_files_outlast_their_allocation() {
     assert_eq!(result_names(&node, &empty).await, Some(Vec::new()));
     assert_eq!(result_names(&node, &linked).await, None);
     assert_eq!(node.files(written.allocation.id).unwrap().stat("alloc/data/answer".as_ref()).unwrap().size, 2);
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn a_result_that_has_lost_its_only_file_does_not_pass_for_an_empty_one() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    let run = testing::assignment_of(batch_job("run"));
+    let id = run.allocation.id;
+    machine.servers.assign(std::slice::from_ref(&run));
+    let task = machine.runtime.running("task").await;
+    let answer = node.alloc_dir(id).unwrap().join("alloc/data/answer");
+    std::fs::write(&answer, "42").unwrap();
+    task.exit(0);
+    machine.reported(&run, AllocClientStatus::Complete).await;
+
+    std::fs::remove_file(answer).unwrap();
+    assert!(matches!(node.result(id).await, Err(NodeError::DamagedResult(_))));
+    machine.servers.assign(&[]);
+    removed(&node, &run).await;
+    assert!(matches!(node.result(id).await, Err(NodeError::DamagedResult(_))));
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn a_run_fails_if_its_result_cannot_be_synced() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    let run = testing::assignment_of(batch_job("run"));
+    machine.servers.assign(std::slice::from_ref(&run));
+    let task = machine.runtime.running("task").await;
+    // A link to itself cannot be opened.
+    let directory = node.alloc_dir(run.allocation.id).unwrap();
+    std::fs::rename(&directory, machine.dir.path().join("moved")).unwrap();
+    std::os::unix::fs::symlink(&directory, &directory).unwrap();
+    task.exit(0);
+    let update = machine.reported(&run, AllocClientStatus::Failed).await;
+    assert!(update.task_states["task"].events.iter().any(|event| event.message.contains("Cannot write the logs and result files")));
     node.shutdown(false).await;
 }

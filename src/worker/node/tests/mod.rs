@@ -26,6 +26,7 @@ mod files;
 mod first_write;
 mod garbage;
 mod life;
+mod lost_journal;
 mod offline;
 mod offline_restarts;
 mod offline_reverts;

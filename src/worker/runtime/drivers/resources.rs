@@ -40,7 +40,7 @@ pub(super) fn oom_score_adj() -> Option<i32> {
 /// The parts of a launch plan that are the same for every driver.
 pub(super) fn launch_plan(driver: &str, context: &TaskContext, kind: LaunchKind, cgroup: Option<CgroupPlan>) -> LaunchPlan {
     let (driver, run_dir) = (driver.to_owned(), context.run_dir.clone());
-    LaunchPlan { version: LAUNCH_PLAN_VERSION, driver, kind, run_dir, logs: log_plan(context), cgroup, leases: Vec::new() }
+    LaunchPlan { version: LAUNCH_PLAN_VERSION, driver, kind, run_dir, logs: log_plan(context), cgroup, leases: Vec::new(), results: None }
 }
 
 fn log_plan(context: &TaskContext) -> LogPlan {

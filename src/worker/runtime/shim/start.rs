@@ -155,7 +155,8 @@ impl Locked {
         match forked.release() {
             Ok(pidfd) => {
                 let task = Task::started(state.pid, pidfd, self.plan.cgroup);
-                Ok((Supervisor::new(task, Fence::new(&self.plan.launch.leases, false), server, logs, None), self.lock))
+                let fence = Fence::new(&self.plan.launch.leases, false);
+                Ok((Supervisor::new(task, fence, server, logs, self.plan.launch.results, None), self.lock))
             }
             Err(error) => {
                 // Nothing was started, so a later recovery must not find a state.
@@ -177,7 +178,8 @@ impl Locked {
         state.shim_pid = nix::unistd::getpid().as_raw();
         record::write_until_reboot(run_dir, STATE_FILE, &state).map_err(ShimError::io("cannot write the state"))?;
         let task = Task::adopted(state.pid, pidfd, self.plan.cgroup);
-        Ok((Supervisor::new(task, Fence::new(&self.plan.launch.leases, true), server, logs, exit), self.lock))
+        let fence = Fence::new(&self.plan.launch.leases, true);
+        Ok((Supervisor::new(task, fence, server, logs, self.plan.launch.results, exit), self.lock))
     }
 
     fn open_logs(&self) -> Result<Vec<LogStream>, ShimError> {

@@ -3,7 +3,7 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::process::parent_id;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
@@ -54,6 +54,8 @@ pub struct Supervisor {
     fence: Fence,
     server: Server,
     logs: Vec<LogStream>,
+    /// See [`crate::launch::LaunchPlan::results`].
+    results: Option<PathBuf>,
     exit: Option<ExitRecord>,
     exit_file: ExitFile,
     /// The agent that started this shim. The shim gets another parent when that agent ends.
@@ -84,7 +86,7 @@ struct Events {
 
 impl Supervisor {
     /// `exit`: the record of an earlier shim, if there is one.
-    pub fn new(task: Task, fence: Fence, server: Server, logs: Vec<LogStream>, exit: Option<ExitRecord>) -> Self {
+    pub fn new(task: Task, fence: Fence, server: Server, logs: Vec<LogStream>, results: Option<PathBuf>, exit: Option<ExitRecord>) -> Self {
         let last_company = Instant::now();
         // The earlier shim may have died before it synced its record.
         let exit_file = if exit.is_some() { ExitFile::Unsynced { due: last_company } } else { ExitFile::Missing };
@@ -93,6 +95,7 @@ impl Supervisor {
             fence,
             server,
             logs,
+            results,
             exit,
             exit_file,
             agent_pid: parent_id(),
@@ -138,7 +141,7 @@ impl Supervisor {
             match self.wait(&signals, timeout)? {
                 Some(events) => self.handle(&events),
                 // A busy agent releases the shim soon, which would map the pages again.
-                None if is_at_rest || matches!(self.exit_file, ExitFile::Unsynced { .. }) => {}
+                None if is_at_rest || self.exit_file.delay(Instant::now()).is_some() => {}
                 None => {
                     program_pages::release();
                     is_at_rest = true;
@@ -164,7 +167,13 @@ impl Supervisor {
 
     fn sync_exit(&mut self) {
         let expects_agent = self.exit.is_some() && !self.is_going_down() && parent_id() == self.agent_pid;
-        if let Err(error) = self.exit_file.sync_if_due(Path::new("."), expects_agent, Instant::now()) {
+        let now = Instant::now();
+        if let (Some(exit), Some(results)) = (&self.exit, &self.results)
+            && let Err(error) = self.exit_file.write_if_due(Path::new("."), exit, results, expects_agent, now)
+        {
+            complain(format_args!("cannot write the result and the exit record: {error}"));
+        }
+        if let Err(error) = self.exit_file.sync_if_due(Path::new("."), expects_agent, now) {
             complain(format_args!("cannot sync the exit record: {error}"));
         }
     }
@@ -234,7 +243,9 @@ impl Supervisor {
         }
         // A task that was cut short by a shutdown may exit successfully although its work is not done.
         exit.unknown |= self.is_going_down();
-        match ExitFile::write(Path::new("."), &exit, Instant::now()) {
+        let now = Instant::now();
+        let written = if self.results.is_some() { Ok(ExitFile::postponed(now)) } else { ExitFile::write(Path::new("."), &exit, now) };
+        match written {
             Ok(written) => self.exit_file = written,
             Err(error) => complain(format_args!("cannot write the exit record: {error}")),
         }

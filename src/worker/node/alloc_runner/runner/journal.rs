@@ -8,17 +8,25 @@ use tokio::time::timeout;
 use super::{AllocRunner, same_orders};
 use crate::ephemeral_disk;
 use crate::journal::JournalError;
+use crate::results;
 use crate::task_runner::TaskInput;
 use crate::task_runner::event::FailureKind;
+use pannier_util::blocking;
 
 /// The report to the servers waits this long for a write.
 const SLOW_WRITE: Duration = Duration::from_secs(5);
 
 impl AllocRunner {
     pub(super) async fn journal(&mut self) -> Result<(), JournalError> {
+        if self.is_halted {
+            return Ok(());
+        }
+        if self.group().is_some_and(|group| self.assignment.job.runs_to_end(group)) {
+            Box::pin(self.sync_result()).await;
+        }
         let is_known = self.journalled_assignment.as_ref().is_some_and(|journalled| same_orders(journalled, &self.assignment));
-        let records = self.tasks.unjournalled();
-        if self.is_halted || (is_known && records.is_empty()) {
+        let records = if self.journalled_assignment.is_some() { self.tasks.unjournalled() } else { self.tasks.records() };
+        if is_known && records.is_empty() {
             return Ok(());
         }
         let assignment = (!is_known).then(|| self.assignment.clone());
@@ -32,8 +40,27 @@ impl AllocRunner {
         Ok(())
     }
 
-    /// Whether launches may create their directories during the first write. After a crash, the next agent removes the directories that
-    /// the journal does not know. So no data may move into them, and nothing else may be created: no quota and no network.
+    /// Brings the result of a run to the disk before the journal and the servers learn of a task's end. The task fails if that fails.
+    async fn sync_result(&mut self) {
+        let ended = self.tasks.newly_dead();
+        if ended.is_empty() {
+            return;
+        }
+        let directory = self.dirs.root().to_owned();
+        let is_over = self.is_over();
+        let permit = self.shared.sync_permits.acquire().await;
+        let synced = blocking::run(move || results::sync(&directory, is_over)).await.flatten();
+        drop(permit);
+        if let Err(error) = synced {
+            tracing::error!(alloc = %self.id(), %error, "cannot sync the result of a run");
+            for name in ended {
+                self.feed(&name, TaskInput::SyncFailed(error.to_string()));
+            }
+        }
+    }
+
+    /// Whether launches may create their directories during the first write. After a crash, the journal may not know them. So no data may
+    /// move into them, and nothing else may be created: no quota and no network.
     pub(super) fn may_set_up_during_write(&self) -> bool {
         let is_first_write = self.journalled_assignment.is_none() && self.journal_retry.is_none();
         if !is_first_write {

@@ -1,4 +1,4 @@
-//! Creates the runner of an allocation: a new one, or one that is restored from the journal.
+//! Creates the runner of an allocation: a new one, or one that is restored from the journal or from the servers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -39,13 +39,39 @@ impl AllocRunner {
         (runner, handle)
     }
 
+    /// Creates the runner of an allocation that has run on this node, but that the journal lacks. The servers' row has the states of its
+    /// tasks. The agent's start has ended their processes, so they go on as after a reboot.
+    pub(crate) fn from_servers(shared: Arc<Shared>, assignment: Assignment) -> (Self, AllocRunnerHandle) {
+        let states = assignment.allocation.task_states.iter();
+        let tasks = states.map(|(name, state)| (name.clone(), TaskRecord { state: state.clone(), ..TaskRecord::default() })).collect();
+        let (mut runner, handle) = Self::build(shared, JournalledAllocation { assignment, tasks });
+        runner.journalled_assignment = None;
+        runner.restore_stop();
+        let names: Vec<Text> = runner.tasks.slots.keys().cloned().collect();
+        for name in names {
+            runner.feed(&name, TaskInput::Lost);
+        }
+        runner.restart_lifecycle();
+        runner.are_networks_removed = runner.is_over();
+        if !runner.is_over() {
+            runner.shared.followed.cache().add_allocation(runner.id());
+        }
+        runner.publish();
+        (runner, handle)
+    }
+
+    /// Takes the reason for the allocation's stop from the events of its tasks.
+    fn restore_stop(&mut self) {
+        let events = self.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
+        if let Some(reason) = events.filter_map(EventCause::of).find_map(KillReason::of) {
+            self.stop = Some(reason);
+        }
+    }
+
     /// A runner for a journalled allocation; finds out what became of its tasks.
     pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation, boot: Boot) -> (Self, AllocRunnerHandle) {
         let (mut runner, handle) = Self::build(shared, entry);
-        let events = runner.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
-        if let Some(reason) = events.filter_map(EventCause::of).find_map(KillReason::of) {
-            runner.stop = Some(reason);
-        }
+        runner.restore_stop();
         let found = {
             let runtime = &runner.shared.runtime;
             let slots = runner.tasks.slots.iter();

@@ -57,6 +57,8 @@ pub enum TaskInput {
     Update(TaskPolicy),
     /// The machine's [deadline](super::TaskMachine::deadline) has passed.
     Tick,
+    /// The task has ended, but what it wrote cannot be brought to the disk.
+    SyncFailed(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -187,6 +187,14 @@ impl TaskMachine {
         effects
     }
 
+    fn on_sync_failed(&mut self, problem: &str, now: Timestamp) -> Vec<TaskEffect> {
+        if !self.state.failed {
+            self.state.failed = true;
+            self.state.push(event::sync_failed(now, problem));
+        }
+        Vec::new()
+    }
+
     fn on_input(&mut self, input: TaskInput, now: Timestamp, random: u64) -> Vec<TaskEffect> {
         match input {
             TaskInput::Start => self.on_start(now),
@@ -206,6 +214,7 @@ impl TaskMachine {
             TaskInput::Drained => Vec::new(),
             TaskInput::Signal(signal) => self.on_signal(signal, now),
             TaskInput::Unhealthy(reason) => self.on_unhealthy(&reason, now),
+            TaskInput::SyncFailed(problem) => self.on_sync_failed(&problem, now),
             TaskInput::Record(event) => {
                 self.state.push(event);
                 Vec::new()

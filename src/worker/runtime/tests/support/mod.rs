@@ -145,6 +145,7 @@ impl Bench {
         };
         LaunchPlan {
             leases: Vec::new(),
+            results: None,
             version: LAUNCH_PLAN_VERSION,
             driver: "test".to_owned(),
             kind: LaunchKind::Process(process),
