@@ -15,12 +15,14 @@ const LEVEL_1: &str = "ef82540";
 const LEVEL_3: &str = "ceebfdb";
 const LEVEL_8: &str = "f8e9e29";
 const LEVEL_16: &str = "f4edb4c8";
+const LEVEL_17: &str = "218ef15d";
 
 /// The released volumes have their paths below this directory.
 const HOME: &str = "/tmp/rel";
 
-/// A server without a client, which would report that its tasks are gone. The released node must not go down during the test.
-const SERVER: &str = "server {\n  enabled = true\n  heartbeat_grace = \"1h\"\n}\n";
+/// A server without a client, which would report that its tasks are gone. The released node must not go down during the test, and
+/// the released records of runs must not expire.
+const SERVER: &str = "server {\n  enabled = true\n  heartbeat_grace = \"1h\"\n  run_retention = \"876000h\"\n}\n";
 
 /// The recorded responses of all releases: file and path.
 const RESPONSES: [(&str, &str); 7] = [
@@ -38,8 +40,12 @@ const LEVEL_3_RESPONSES: [(&str, &str); 2] = [("namespaces", "/v1/namespaces"), 
 const LEVEL_8_RESPONSES: [(&str, &str); 4] =
     [("policies", "/v1/acl/policies"), ("roles", "/v1/acl/roles"), ("quotas", "/v1/quotas"), ("volumes", "/v1/volumes?type=host")];
 
+const LEVEL_17_RESPONSES: [(&str, &str); 3] = [("releases", RELEASES), ("batches", "/v1/batches"), ("runs", "/v1/runs")];
+
+const RELEASES: &str = "/v1/project/site/releases";
+
 /// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job is launched. A volume's usage is a
-/// measurement of its node, which is not stored.
+/// measurement of its node, which is not stored. The status `succeeded` is final, so it is compared.
 const MOVING: [&str; 8] = ["Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime", "UsedBytes"];
 
 /// Whether `newer` contains everything in `older`. Additional fields and rows are allowed.
@@ -59,7 +65,7 @@ fn has_all(newer: &Value, older: &Value) -> bool {
                 name == "Storage" && newer[name].is_null() && value["VariablesMB"] == 0 && value["HostVolumesMB"] == 0
             };
             older.iter().all(|(name, value)| {
-                MOVING.contains(&name.as_str())
+                (MOVING.contains(&name.as_str()) && value != "succeeded")
                     || has(name, value)
                     || is_empty_now(name, value)
                     || is_due_backup(name)
@@ -182,22 +188,27 @@ fn data_of_level_3_opens_completely() {
 
 #[test]
 fn data_of_level_8_opens_completely() {
-    assert_data_with_volumes_opens(LEVEL_8);
+    assert_data_with_volumes_opens(LEVEL_8, &[]);
 }
 
 #[test]
 fn data_of_level_16_opens_completely() {
-    assert_data_with_volumes_opens(LEVEL_16);
+    assert_data_with_volumes_opens(LEVEL_16, &[]);
 }
 
-fn assert_data_with_volumes_opens(commit: &str) {
+#[test]
+fn data_of_level_17_opens_completely() {
+    assert_data_with_volumes_opens(LEVEL_17, &LEVEL_17_RESPONSES);
+}
+
+fn assert_data_with_volumes_opens(commit: &str, further_responses: &[(&str, &str)]) {
     if !can_run(&["ip"]) {
         return;
     }
     let release = Release::at(commit);
     // The data has an alert channel.
     enter_own_network();
-    let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES, &LEVEL_8_RESPONSES].concat();
+    let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES, &LEVEL_8_RESPONSES, further_responses].concat();
     let mut agent = release.unpack(&format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
     agent.launch();
     release.assert_responses(&agent, &responses);
@@ -224,16 +235,30 @@ fn a_project_of_level_8_keeps_its_volumes_and_its_backup() {
 
 #[test]
 fn a_project_of_level_16_keeps_its_volume_its_schedule_and_its_backup() {
+    assert_scheduled_project_is_kept(LEVEL_16);
+}
+
+#[test]
+fn a_project_of_level_17_keeps_its_volume_its_schedule_its_backup_and_its_history() {
+    let Some(agent) = assert_scheduled_project_is_kept(LEVEL_17) else { return };
+    Release::at(LEVEL_17).assert_responses(&agent, &[("releases", RELEASES)]);
+}
+
+/// Returns `None` if this machine cannot run the project, which is reported.
+fn assert_scheduled_project_is_kept(commit: &str) -> Option<TestAgent> {
     if let Err(problem) = pannier_node::check_btrfs() {
-        return skipped(format_args!("a released volume in an image: {problem}"));
+        skipped(format_args!("a released volume in an image: {problem}"));
+        return None;
     }
-    if can_run(&["ip", "nft"]) {
-        let mut agent = assert_project_is_kept(LEVEL_16, &[("data/row", "site_data")]);
-        let jobs = agent.get("/v1/jobs?prefix=site");
-        assert!(jobs.as_array().unwrap().iter().any(|job| job["Periodic"] == true && job["Stop"] == false), "{jobs}");
-        use_operator_token(&mut agent);
-        assert_variables(&Release::at(LEVEL_16), &agent);
+    if !can_run(&["ip", "nft"]) {
+        return None;
     }
+    let mut agent = assert_project_is_kept(commit, &[("data/row", "site_data")]);
+    let jobs = agent.get("/v1/jobs?prefix=site");
+    assert!(jobs.as_array().unwrap().iter().any(|job| job["Periodic"] == true && job["Stop"] == false), "{jobs}");
+    use_operator_token(&mut agent);
+    assert_variables(&Release::at(commit), &agent);
+    Some(agent)
 }
 
 /// Deploys the released project again, and restores its backup. `rows` has a file of each volume, with its content.

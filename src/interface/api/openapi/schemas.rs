@@ -4,8 +4,8 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-/// The fields that 0.17 has added to released responses. Older servers answer without them during an upgrade, and a generated client fails
-/// if a required field is missing.
+/// The fields that were added to released responses since 0.16. Older servers answer without them during an upgrade, and a generated client
+/// fails if a required field is missing.
 const ADDED_FIELDS: &[(&str, &[&str])] = &[
     ("BackupStatus", &["PendingRetention"]),
     ("JobChildrenSummary", &["Succeeded", "Failed", "Cancelled"]),
