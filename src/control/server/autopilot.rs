@@ -178,7 +178,8 @@ impl Controller for AutopilotController {
         }
         if report.servers.len() > 1 && report.is_healthy() {
             // A write that lacks its quorum must not hold up the checks. A later round repeats it.
-            let recorded = tokio::time::timeout(ALIVE_TIMEOUT, Box::pin(record_level(server))).await.unwrap_or(Ok(()));
+            let recording = Box::pin(record_level(server, AgreedLevel::OF_THIS_BUILD));
+            let recorded = tokio::time::timeout(ALIVE_TIMEOUT, recording).await.unwrap_or(Ok(()));
             recorded.map_err(|error| RoundError::new("cannot store the format level of the servers", error))?;
         }
         outcome
@@ -190,13 +191,12 @@ impl Controller for AutopilotController {
 }
 
 /// Without this record, a server that fails later would count as an older one, and the newest features would be refused.
-async fn record_level(server: &Server) -> Result<(), ServerError> {
-    let own = AgreedLevel::OF_THIS_BUILD;
-    let is_recorded = server.store().load().object::<AgreedLevel>(&()).is_some_and(|agreed| agreed.level >= own.level);
-    if is_recorded || !server.raft().can_use_level(own.level).await {
+async fn record_level(server: &Server, wanted: AgreedLevel) -> Result<(), ServerError> {
+    let is_recorded = server.store().load().object::<AgreedLevel>(&()).is_some_and(|agreed| agreed.level >= wanted.level);
+    if is_recorded || !server.raft().can_use_level(wanted.level).await {
         return Ok(());
     }
-    server.propose_preparation(Write::put(own).into()).await
+    server.propose_preparation(Write::put(wanted).into()).await
 }
 
 impl Server {
@@ -213,12 +213,12 @@ impl Server {
     }
 
     /// Must precede a volume that may prepare a new Compose project: one from before the record of the level counts as the trace of an
-    /// older project. A single server writes that record only here, because it rules out a downgrade.
+    /// older project. A single server writes that record only here, and with the lowest level, because it rules out a downgrade.
     pub(crate) async fn record_level_before_volume(&self) -> Result<(), ServerError> {
         if self.raft().members().len() > 1 {
             return Ok(());
         }
-        Box::pin(record_level(self)).await
+        Box::pin(record_level(self, AgreedLevel::FIRST)).await
     }
 }
 

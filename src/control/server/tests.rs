@@ -102,6 +102,13 @@ impl Lone {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_server_can_return_to_level_17_after_a_volume_of_a_project() {
+    let lone = Lone::start().await;
+    lone.server.record_level_before_volume().await.unwrap();
+    assert_eq!(lone.server.raft().level_in_use(), 17);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_joins_gets_the_system_jobs() {
     let lone = Lone::start().await;
     let store = lone.server.store();

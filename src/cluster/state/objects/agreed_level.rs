@@ -15,6 +15,8 @@ pub struct AgreedLevel {
 
 impl AgreedLevel {
     pub const OF_THIS_BUILD: Self = Self { level: pannier_codec::LEVEL, create_index: 0, modify_index: 0 };
+    /// The row that every release with this table can read.
+    pub const FIRST: Self = Self { level: Self::SINCE, ..Self::OF_THIS_BUILD };
 }
 
 /// It is encoded without bytes.
@@ -42,6 +44,6 @@ impl Object for AgreedLevel {
 
     #[cfg(test)]
     fn sample() -> Self {
-        Self { level: Self::SINCE, ..Self::OF_THIS_BUILD }
+        Self::FIRST
     }
 }
