@@ -108,7 +108,7 @@ impl ServerHandle for LocalServer {
                 return async { Err(ServerError::Invalid(problems)) }.boxed();
             }
         }
-        self.server.execute(operation).boxed()
+        self.server.execute(operation)
     }
 
     fn plan_job(&self, job: Job) -> PendingResult<'_, DryRun> {

@@ -132,7 +132,7 @@ impl Runtime for TaskRuntime {
     }
 
     fn recover<'a>(&'a self, run_dir: &'a Path) -> BoxFuture<'a, Recovered> {
-        self.launcher.recover(run_dir).boxed()
+        self.launcher.recover(run_dir)
     }
 
     fn sweep<'a>(&'a self, root: &'a Path, known: &'a BTreeSet<PathBuf>) -> BoxFuture<'a, ()> {

@@ -55,7 +55,7 @@ impl Handler for ClusterService {
         // Every node has such requests open at all times. Their future must not have the size of the largest other request.
         if path.starts_with(NODE_PREFIX) {
             request.extensions_mut().insert(caller);
-            return async move { self.link.handle(identity, request).await }.boxed();
+            return self.link.clone().handle_incoming(identity, request);
         }
         self.handle_member(caller, identity, request).boxed()
     }

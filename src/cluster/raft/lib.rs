@@ -43,7 +43,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::{BoxFuture, OptionFuture, join};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::sync::watch;
@@ -396,13 +396,15 @@ impl OpenedLog {
     }
 
     /// Starts consensus. `config.data_dir` must be the directory that was opened.
-    pub async fn start(self, config: RaftConfig) -> Result<Raft, RaftError> {
-        let log = self.log.clone();
-        let raft = Box::pin(Raft::start(config, self.log, self.recovered)).await;
-        if raft.is_err() {
-            log.close().await;
-        }
-        raft
+    pub fn start(self, config: RaftConfig) -> BoxFuture<'static, Result<Raft, RaftError>> {
+        Box::pin(async move {
+            let log = self.log.clone();
+            let raft = Box::pin(Raft::start(config, self.log, self.recovered)).await;
+            if raft.is_err() {
+                log.close().await;
+            }
+            raft
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, Visitor};
 use serde::{Deserialize as DeserializeDerive, Serialize, Serializer};
 
-use pannier_codec::CodecError;
+use pannier_codec::{CodecError, LEVEL};
 use pannier_state::command::Request;
 use pannier_state::{Rejection, Reply};
 
@@ -55,18 +55,18 @@ const MAX_READABLE: usize = 4 << 20;
 
 impl Proposal {
     pub(super) fn new(request: Request) -> Result<Self, CodecError> {
-        let encoded = Blob(pannier_codec::encode(&request)?.into());
+        let encoded = Blob(request.encode_for(LEVEL)?.into());
         // A written request must be readable. Larger requests are decoded once to check this, because many small parts count for more than
         // their bytes.
         if encoded.len() > MAX_READABLE {
-            pannier_codec::decode::<Request>(&encoded.0)?;
+            Request::decode(&encoded.0)?;
         }
         Ok(Self { request: Arc::new(request), level: pannier_codec::level_of::<Request>(&encoded.0)?, encoded })
     }
 
     /// Encodes the request again for readers of `level`, if it is newer. Fields that came later are removed from both forms.
     pub(super) fn for_level(self, level: u32) -> Result<Self, CodecError> {
-        if self.level <= level { Ok(self) } else { Blob(pannier_codec::encode_for(&*self.request, level)?.into()).try_into() }
+        if self.level <= level { Ok(self) } else { Blob(self.request.encode_for(level)?.into()).try_into() }
     }
 
     pub(super) fn level(&self) -> u32 {
@@ -86,7 +86,7 @@ impl TryFrom<Blob> for Proposal {
     type Error = CodecError;
 
     fn try_from(encoded: Blob) -> Result<Self, CodecError> {
-        Ok(Self { request: Arc::new(pannier_codec::decode(&encoded.0)?), level: pannier_codec::level_of::<Request>(&encoded.0)?, encoded })
+        Ok(Self { request: Arc::new(Request::decode(&encoded.0)?), level: pannier_codec::level_of::<Request>(&encoded.0)?, encoded })
     }
 }
 

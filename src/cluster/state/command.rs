@@ -16,7 +16,7 @@ use super::projects::ProjectChange;
 use super::request_records::RequestRecord;
 use super::runs::NewRuns;
 use super::tables::Submission;
-use pannier_codec::Persisted;
+use pannier_codec::{CodecError, Persisted};
 use pannier_model::actor::Actor;
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::autopilot::AutopilotConfig;
@@ -51,6 +51,18 @@ pub struct Request {
 impl Persisted for Request {
     const KIND: u8 = 1;
     const VERSION: u16 = 1;
+}
+
+/// A crate that called the generic functions of the codec would compile them for all types of the model again.
+impl Request {
+    /// See [`pannier_codec::encode_for`].
+    pub fn encode_for(&self, level: u32) -> Result<Vec<u8>, CodecError> {
+        pannier_codec::encode_for(self, level)
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        pannier_codec::decode(bytes)
+    }
 }
 
 /// The order of variants is their tag on disk: append only (pinned by a test).

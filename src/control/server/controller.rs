@@ -6,6 +6,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span, warn};
@@ -59,9 +60,9 @@ impl RoundError {
     }
 }
 
-/// Runs a controller until its task is cancelled.
-pub(super) async fn run<C: Controller>(server: Arc<Server>) {
-    rounds::<C, _>(&server, &*server).await;
+/// Runs a controller until its task is cancelled. All controllers have one type of future, so they share tokio's code for a task.
+pub(super) fn run<C: Controller>(server: Arc<Server>) -> BoxFuture<'static, ()> {
+    Box::pin(async move { rounds::<C, _>(&server, &*server).await })
 }
 
 /// Runs a controller of another crate whenever this server leads. Returns when the server shuts down.

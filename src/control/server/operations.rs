@@ -1,12 +1,18 @@
 //! Passes each request to the function that executes it.
 
+use futures_util::future::BoxFuture;
+
 use super::{Server, ServerError};
 use pannier_model::workload_identity::Algorithm;
 use pannier_state::requests::{DeregisterJob, Operation, RetryJob, SetAllocationHealth, StopAllocation};
 
 impl Server {
     /// Executes a request. On success, the write is durable on a quorum, and the responder has the response.
-    pub async fn execute(&self, operation: Operation<'_>) -> Result<(), ServerError> {
+    pub fn execute<'a>(&'a self, operation: Operation<'a>) -> BoxFuture<'a, Result<(), ServerError>> {
+        Box::pin(self.pass_on(operation))
+    }
+
+    async fn pass_on(&self, operation: Operation<'_>) -> Result<(), ServerError> {
         match operation {
             Operation::Command(command, responder) => responder.send(self.propose_requested(*command).await?.index),
             Operation::RegisterJob(request, responder) => responder.send(self.register_job(*request).await?),

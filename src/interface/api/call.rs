@@ -33,6 +33,9 @@ const INDEX_HEADER: &str = "x-nomad-index";
 /// The result of a handler.
 pub type HandlerResult = Result<Response, ApiError>;
 
+/// Returns a response and the token of the next page. All lists have this one type, so they share tokio's code for a task.
+type EncodePage = Box<dyn FnOnce() -> Result<(Response, Option<String>), ApiError> + Send>;
+
 /// A request whose body has been read.
 pub struct Call {
     pub api: ApiContext,
@@ -177,14 +180,15 @@ impl Call {
         let state = view.state.clone();
         let pretty = self.query.pretty();
         let sorting = Sorting::of(&self.query)?;
-        let encoded = tokio::task::spawn_blocking(move || {
+        let encode_page: EncodePage = Box::new(move || {
             let page = render(&state)?;
             if let Some(sorting) = sorting {
                 let page = sorting.paginate(&page.rows)?;
                 return Ok((encode(&page.rows, pretty)?, page.next_token));
             }
-            Ok::<_, ApiError>((encode(&page.rows, pretty)?, page.next_token))
+            Ok((encode(&page.rows, pretty)?, page.next_token))
         });
+        let encoded = tokio::task::spawn_blocking(encode_page);
         let (mut response, next_token) =
             encoded.await.map_err(|error| ApiError::internal(format!("the answer could not be made: {error}")))??;
         set_header(&mut response, INDEX_HEADER, view.index);

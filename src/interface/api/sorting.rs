@@ -33,7 +33,11 @@ impl Sorting {
 
     pub fn paginate(&self, rows: &[impl Serialize]) -> Result<Page<Value>, ApiError> {
         let encoded = rows.iter().map(serde_json::to_value).collect::<Result<Vec<_>, _>>();
-        let mut rows = encoded.map_err(|error| ApiError::internal(format!("the answer could not be encoded: {error}")))?;
+        self.paginate_values(encoded.map_err(|error| ApiError::internal(format!("the answer could not be encoded: {error}")))?)
+    }
+
+    /// This part is not generic, so that all types of rows share one sort.
+    fn paginate_values(&self, mut rows: Vec<Value>) -> Result<Page<Value>, ApiError> {
         if !rows.is_empty() && rows.iter().all(|row| self.value_of(row).is_none()) {
             return Err(ApiError::bad_request(format!("cannot sort: no row has the field {:?}", self.field)));
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Response, StatusCode};
-use hyper_util::client::legacy::Client as HttpClient;
+use hyper_util::client::legacy::{Client as HttpClient, ResponseFuture};
 
 use super::{Address, ApiRequest, Client, ClientError, ClientOptions, Connector, Incoming, new_http};
 use pannier_wire::local_view::{self, Mode, Reason};
@@ -45,8 +45,12 @@ impl Client {
     }
 
     async fn send_by(&self, http: &Http, request: ApiRequest) -> Result<Response<Incoming>, ClientError> {
-        let request = self.to_http(request)?;
-        http.request(request).await.map_err(|error| self.transport_error(error))
+        self.begin(http, request)?.await.map_err(|error| self.transport_error(error))
+    }
+
+    /// This function is not `async`, so that hyper's client is compiled here, and not in each crate that sends a request.
+    fn begin(&self, http: &Http, request: ApiRequest) -> Result<ResponseFuture, ClientError> {
+        Ok(http.request(self.to_http(request)?))
     }
 
     /// A client for the local view of this machine's node, and the reason for it. `None` if the cluster responds, if the agent is on

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -28,8 +29,8 @@ const MAX_BODY: usize = 64 << 10;
 const MAX_TEXT: usize = 300;
 
 /// Runs for as long as the server does. Without settings, it only waits.
-pub async fn keep_log_settings(forwarder: Arc<Forwarder>, server: Arc<Server>) {
-    while_leading::<Distributor, _>(&server, &(forwarder, Arc::clone(&server))).await;
+pub fn keep_log_settings(forwarder: Arc<Forwarder>, server: Arc<Server>) -> BoxFuture<'static, ()> {
+    Box::pin(async move { while_leading::<Distributor, _>(&server, &(forwarder, Arc::clone(&server))).await })
 }
 
 struct Distributor {

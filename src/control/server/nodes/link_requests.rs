@@ -1,5 +1,7 @@
 //! Receives the requests of nodes in other processes: checks the caller and the size, and passes each one to the [`LocalLink`].
 
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
 use hyper::{Request, Response};
 
 use super::link::LocalLink;
@@ -21,6 +23,11 @@ use pannier_rpc::{Body, Inbound, LinkError, MAX_MESSAGE, NodeLink as _, PackedBa
 const MAX_MESSAGE_SIZE: usize = 1 << 20;
 
 impl LocalLink {
+    /// As [`Self::handle`], for a request from a connection. It is not generic, so the handlers are compiled in this crate.
+    pub fn handle_incoming(self, caller: Identity, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {
+        Box::pin(async move { self.handle(caller, request).await })
+    }
+
     /// Answers a request to a path below `/v1/node/`. A client may speak only for itself; a server forwards requests of its clients.
     pub async fn handle(&self, caller: Identity, request: Request<impl Inbound>) -> Response<Body> {
         let may_speak_for = move |node: NodeId| match caller.node() {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,8 +40,8 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 type Sent = BTreeMap<NodeId, (Vec<String>, Instant)>;
 
 /// Runs for as long as the server does. Without pushed images, it only waits.
-pub async fn keep_image_copies(forwarder: Arc<Forwarder>, server: Arc<Server>) {
-    while_leading::<ImageCopies, _>(&server, &(forwarder, Arc::clone(&server))).await;
+pub fn keep_image_copies(forwarder: Arc<Forwarder>, server: Arc<Server>) -> BoxFuture<'static, ()> {
+    Box::pin(async move { while_leading::<ImageCopies, _>(&server, &(forwarder, Arc::clone(&server))).await })
 }
 
 struct ImageCopies {
@@ -167,7 +167,7 @@ async fn store(server: &Server, before: &PushedImage, after: PushedImage) -> boo
         _ => Write::put(after),
     };
     let mut index = None;
-    let written = Box::pin(server.execute(write.if_index(Some(before.modify_index)).into_operation(Responder::new(&mut index)))).await;
+    let written = server.execute(write.if_index(Some(before.modify_index)).into_operation(Responder::new(&mut index))).await;
     written.inspect_err(|error| tracing::debug!(%error, "cannot record the holders of a pushed image")).is_ok()
 }
 

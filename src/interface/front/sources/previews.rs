@@ -178,7 +178,7 @@ fn decide(
 
 async fn write(context: &Context, write: Write<Source>) -> Result<(), Failure> {
     let mut index = None;
-    let written = Box::pin(context.server.execute(Command::from(write).into_operation(Responder::new(&mut index)))).await;
+    let written = context.server.execute(Command::from(write).into_operation(Responder::new(&mut index))).await;
     written.map_err(|error| Failure::new(SyncStage::Apply, &error))
 }
 

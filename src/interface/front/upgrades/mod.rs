@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
@@ -41,12 +42,14 @@ pub struct UpgradeContext {
 }
 
 /// Runs for as long as the server does. Without an upgrade, it only waits.
-pub async fn keep_upgrades(context: UpgradeContext) {
+pub fn keep_upgrades(context: UpgradeContext) -> BoxFuture<'static, ()> {
     let context = Arc::new(context);
-    tokio::select! {
-        () = Box::pin(while_leading::<Upgrades, _>(&context.server, &context)) => {}
-        () = Box::pin(remove_unused_programs(&context.server, &context.programs)) => {}
-    }
+    Box::pin(async move {
+        tokio::select! {
+            () = Box::pin(while_leading::<Upgrades, _>(&context.server, &context)) => {}
+            () = Box::pin(remove_unused_programs(&context.server, &context.programs)) => {}
+        }
+    })
 }
 
 async fn remove_unused_programs(server: &Server, programs: &KeptPrograms) {
@@ -106,7 +109,7 @@ impl Controller<Arc<UpgradeContext>> for Upgrades {
             let after = self.decide(&server.store().load(), &before, program.is_some());
             if after != *before {
                 let (write, mut index) = (Write::put(after.clone()).if_index(Some(before.modify_index)), None);
-                let written = Box::pin(server.execute(write.into_operation(Responder::new(&mut index)))).await;
+                let written = server.execute(write.into_operation(Responder::new(&mut index))).await;
                 written.map_err(|error| RoundError::new("the progress of an upgrade was not recorded", error))?;
             }
             self.start_work(&after, &program.unwrap_or_default());

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use nix::fcntl::{Flock, FlockArg};
 use tokio::time::Instant;
 
@@ -37,7 +38,11 @@ const EXIT_RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Launcher {
     /// Recovers the task of a run directory.
-    pub async fn recover(&self, run_dir: &Path) -> Recovered {
+    pub fn recover<'a>(&'a self, run_dir: &'a Path) -> BoxFuture<'a, Recovered> {
+        Box::pin(self.recover_task(run_dir))
+    }
+
+    async fn recover_task(&self, run_dir: &Path) -> Recovered {
         let Some(plan) = read::<ShimPlan>(run_dir, PLAN_FILE) else {
             if !run_dir.join(PLAN_FILE).exists() {
                 // Nothing was started. But a driver may have prepared files.

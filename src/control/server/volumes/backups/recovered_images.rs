@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
@@ -30,8 +31,8 @@ struct RecoveredImages {
 }
 
 /// Never returns.
-pub async fn return_recovered_images(server: Arc<Server>, directory: PathBuf) {
-    Box::pin(while_leading::<RecoveredImages, PathBuf>(&server, &directory)).await;
+pub fn return_recovered_images(server: Arc<Server>, directory: PathBuf) -> BoxFuture<'static, ()> {
+    Box::pin(async move { Box::pin(while_leading::<RecoveredImages, PathBuf>(&server, &directory)).await })
 }
 
 impl Controller<PathBuf> for RecoveredImages {
