@@ -50,6 +50,11 @@ impl Client {
         self.execute(ApiRequest::new(Method::DELETE, &["volume", "host", id]).flag("force", force).flag("purge", purge)).await
     }
 
+    /// Deletes a volume so that it can be recovered, but jobs create an empty one instead of waiting for that.
+    pub async fn delete_volume_as_replaceable(&self, id: &str) -> Result<(), ClientError> {
+        self.execute(ApiRequest::new(Method::DELETE, &["volume", "host", id]).flag("replaceable", true)).await
+    }
+
     pub async fn recover_volume(&self, id: &str) -> Result<(), ClientError> {
         self.execute(ApiRequest::new(Method::PUT, &["volume", "host", id, "recover"])).await
     }

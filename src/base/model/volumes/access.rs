@@ -125,7 +125,7 @@ impl NamedVolumes {
     pub fn claimed_by(&self, wanted: &VolumeUse<'_>) -> Option<&Arc<Volume>> {
         let claim = self.claim_of(wanted).filter(|_| wanted.request.sticky || wanted.request.create)?;
         let volume = self.volumes.iter().find(|volume| volume.id == claim.volume)?;
-        let is_replaced = |deleted_at| !volume.is_recoverable() || self.live().any(|other| other.create_time >= deleted_at);
+        let is_replaced = |deleted_at| !volume.blocks_replacement() || self.live().any(|other| other.create_time >= deleted_at);
         (!volume.deleted_at.is_some_and(is_replaced)).then_some(volume)
     }
 
@@ -164,7 +164,7 @@ impl NamedVolumes {
         if let Some(volume) = rivals.clone().find(|volume| !volume.is_deleted()) {
             return Err(Refusal::Elsewhere(Arc::clone(volume)));
         }
-        if let Some(volume) = rivals.find(|volume| volume.is_recoverable()) {
+        if let Some(volume) = rivals.find(|volume| volume.blocks_replacement()) {
             return Err(Refusal::Deleted(Arc::clone(volume)));
         }
         let configured_on =

@@ -68,6 +68,9 @@ pub struct Volume {
     /// With it, the volume belongs in a Btrfs image.
     #[serde(default)]
     pub standby: Option<Arc<Standby>>,
+    /// Whoever deleted it wants jobs to start with an empty volume, although its data can still be recovered.
+    #[serde(default)]
+    pub is_replaceable: bool,
 }
 
 /// What the volume's node has reported.
@@ -172,6 +175,7 @@ impl Volume {
             adopted_generation: 0,
             conflict: None,
             standby: None,
+            is_replaceable: false,
         }
     }
 
@@ -187,6 +191,11 @@ impl Volume {
     /// Whether it is deleted, and has data that can be brought back.
     pub fn is_recoverable(&self) -> bool {
         self.is_deleted() && self.path().is_some() && self.operation != Some(VolumeOperation::Purge)
+    }
+
+    /// Whether it is deleted, and keeps jobs from creating an empty volume in its place.
+    pub fn blocks_replacement(&self) -> bool {
+        self.is_recoverable() && !self.is_replaceable
     }
 
     /// Whether it is one of the volumes that a system job has made on each of its nodes.

@@ -78,6 +78,7 @@ impl State {
             operation: None,
             is_held: false,
             conflict: None,
+            is_replaceable: false,
             // The record of a copy may name standbys and a takeover of long ago.
             standby: before.standby.as_ref().map(|standby| Arc::new(Standby::new(standby.policy, standby.set))),
             modify_time: now,

@@ -113,6 +113,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "range" string "How far back from now, such as `24h`; an hour without it";
     "raw" boolean "The exact bytes of each line instead of its text";
     "related" boolean "Also the evaluations that came of the same cause";
+    "replaceable" boolean "Let jobs create an empty volume of this name while the deleted one can still be recovered";
     "reschedule" boolean "Place another one as after a failure";
     "resources" boolean "Also resources";
     "retry" boolean "Deploy an unchanged Compose project again if its deployment has failed";

@@ -26,7 +26,8 @@ pub async fn delete(call: Call) -> HandlerResult {
             conflict.message()
         )));
     }
-    let index = mark_deleted(&call, &volume, purge).await?;
+    let is_replaceable = call.query.flag("replaceable", false)?;
+    let index = mark_deleted(&call, &Volume { is_replaceable, ..Volume::clone(&volume) }, purge).await?;
     call.written(index, &serde_json::json!({}))
 }
 
@@ -62,7 +63,8 @@ pub async fn recover(call: Call) -> HandlerResult {
         return Err(ApiError::bad_request("the volume cannot be recovered: its data is being removed"));
     }
     check_name_is_free(&state, &volume).map_err(ApiError::bad_request)?;
-    let index = put(&call, Volume { deleted_at: None, modify_time: Timestamp::now(), ..Volume::clone(&volume) }).await?;
+    let index =
+        put(&call, Volume { deleted_at: None, is_replaceable: false, modify_time: Timestamp::now(), ..Volume::clone(&volume) }).await?;
     call.written(index, &serde_json::json!({}))
 }
 

@@ -8,7 +8,7 @@ routes! {
     Get "/v1/volume/host/{id}" HostVolumeRead(AnyIn) Leader [blocking namespace] -> HostVolume = read::read => "Read a volume by its id or name";
     Put "/v1/volume/host/create" HostVolumeCreate(Any) Leader [namespace] (HostVolumeMessage) -> HostVolumeMessage = write::create => "Create a volume, or change the one with this id";
     Put "/v1/volume/host/register" HostVolumeRegister(Any) Leader [namespace] (HostVolumeMessage) -> HostVolumeMessage = write::register => "Make a directory of a node a volume";
-    Delete "/v1/volume/host/{id}" HostVolumeDelete(AnyIn) Leader [namespace force purge] delete::delete => "Delete a volume. Its data is kept for a day, unless `purge` is set";
+    Delete "/v1/volume/host/{id}" HostVolumeDelete(AnyIn) Leader [namespace force purge replaceable] delete::delete => "Delete a volume. Its data is kept for a day, unless `purge` is set";
     Put "/v1/volume/host/{id}/recover" HostVolumeDelete(AnyIn) Leader [namespace] delete::recover => "Bring a deleted volume back";
     Get "/v1/volumes/copies" HostVolumeRead(AnyIn) Server [blocking namespace] -> Vec<VolumeCopy> = copies::list => "List the copies of volumes on the nodes' disks";
     Put "/v1/volumes/copy/{id}/adopt" HostVolumeWrite(AnyIn) Leader [namespace] (Optional<AdoptRequest>) -> AdoptResponse = copies::adopt => "Make a copy the one that its volume uses";

@@ -4,21 +4,23 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use super::deployed::{DeployedProject, name_of};
+use super::deployed::{DeployedProject, items, name_of};
 use super::target::unless_denied;
-use super::{ProjectFlags, containers, docker_name, network_users, remove, temporary_job, variables};
+use super::{ProjectFlags, containers, docker_name, flags, network_users, remove, temporary_job, variables};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
+use crate::progress::short;
 use crate::stdin;
 use pannier_client::{Client, ClientError, StopOptions, VolumeQuery};
 use pannier_compose::Project;
 use pannier_model::Job;
 use pannier_model::container::ONE_OFF_KEY;
 use pannier_model::pushed_image::short_name;
+use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::volume::HostVolume;
 
-/// Stop the services of a project; its volumes and variables are kept
+/// Stop the services of the files and profiles, or with only -p those of the whole project; volumes and variables are kept
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -35,14 +37,15 @@ pub struct DownArgs {
     /// Also remove the images that were built for the services, so that `up` builds them again
     #[arg(long, value_name = "WHICH")]
     rmi: Option<Images>,
-    /// Also delete the project's volumes with their data, its variables and its job; external volumes and the data of binds stay
+    /// Also delete the volumes that the services declare, and with the last service the variables and the job; `volume recover` brings a
+    /// volume back for a day. External volumes and the data of binds stay
     #[arg(short = 'v', long)]
     volumes: bool,
     /// Do not ask before deleting volumes, or before stopping services that other jobs use
     #[arg(short = 'y', long)]
     yes: bool,
-    /// Accepted for compatibility: all services of the project stop
-    #[arg(long, hide = true)]
+    /// Also stop the services that the files lack; their volumes are kept [env: COMPOSE_REMOVE_ORPHANS]
+    #[arg(long)]
     remove_orphans: bool,
     #[command(flatten)]
     project: ProjectFlags,
@@ -57,9 +60,17 @@ enum Images {
     All,
 }
 
+/// What `-v` does with the volumes of the project.
+#[derive(Default)]
+struct ChosenVolumes {
+    deleted: Vec<HostVolume>,
+    /// Each has the reason, as a clause after "which".
+    kept: Vec<(HostVolume, String)>,
+}
+
 impl DownArgs {
     pub async fn run(self) -> Outcome {
-        let (name, from_file) = self.project.name(&self.connection).await?;
+        let (name, from_file) = Box::pin(self.project.name_and_files(&self.connection, &self.services)).await?;
         let Some(which) = self.rmi else { return Box::pin(self.remove_services(name, from_file)).await };
         let client = self.connection.open()?.client;
         let project = DeployedProject::find(&client, &name).await?;
@@ -88,24 +99,113 @@ impl DownArgs {
         let session = self.connection.open()?;
         let client = session.client.clone();
         let mut project = DeployedProject::find(&client, &name).await?;
-        let (known, is_written) = (project.services(), |name: &str| from_file.as_ref().is_some_and(|file| file.service(name).is_some()));
+        let file = from_file.as_ref();
+        let known = project.services();
+        let is_written = |name: &str| file.is_some_and(|file| file.service(name).is_some());
         if let Some(unknown) = self.services.iter().find(|name| !known.contains(name) && !is_written(name)) {
             bail!("project {name:?} has no service {unknown:?}");
         }
-        let mut own = if self.volumes { own_volumes(&client, &project, from_file.as_ref()).await? } else { Vec::new() };
-        own.retain(|volume| self.services.is_empty() || is_only_used_by(&project, &self.services, &volume.name));
-        let (binds, doomed): (Vec<_>, Vec<_>) = own.into_iter().partition(|volume| is_bind(&name, from_file.as_ref(), &volume.name));
-        if project.jobs.is_empty() && doomed.is_empty() {
+        let (chosen, mut staying): (Vec<String>, Vec<String>) = known.into_iter().partition(|service| self.is_chosen(service, file));
+        // A step only serves other services, and each removal takes it out of the job.
+        staying.retain(|service| !project.is_step(service));
+        let is_partial = !self.services.is_empty() || !staying.is_empty();
+        let volumes = if self.volumes { self.chosen_volumes(&client, &project, file, &staying).await? } else { ChosenVolumes::default() };
+        if project.jobs.is_empty() && volumes.deleted.is_empty() {
             remove_one_offs(&client, &name, false).await?;
             print(&format!("The cluster has no project {name:?}. `pannier volume status` lists the volumes that are left of any."))?;
             return Ok(Exit::Ok);
         }
-        for volume in &doomed {
-            if let Some(other) = foreign_job(&project, &volume.jobs) {
-                bail!("job {other:?} uses the volume {}, too; purge that job first, or leave out -v", volume.name);
-            }
+        if !chosen.is_empty() {
+            Box::pin(self.confirm_stop(&client, &project, file, &chosen)).await?;
         }
-        let users = Box::pin(network_users::find(&client, &project, from_file.as_ref(), &self.services)).await?;
+        self.confirm_deletion(&project, &volumes.deleted).await?;
+        if is_partial {
+            if self.services.is_empty() {
+                remove_commands(&client, &name, &|service| self.is_chosen(service, file)).await?;
+                note(&format!(
+                    "These services stay, because the chosen files and profiles lack them: {}. `pannier compose -p {name} down` stops all.",
+                    staying.join(", ")
+                ));
+            }
+            if !chosen.is_empty() {
+                Box::pin(remove::remove(&session, project, &chosen, self.timeout)).await?;
+            }
+            return volumes.delete(&client).await.map(|()| Exit::Ok);
+        }
+        // The stopped services of other files still need their variables, and the record of their migrations.
+        let has_others = project.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups")).any(|group| {
+            let is_step = group["RunOnce"] == true;
+            !is_step && !self.is_chosen(name_of(group), file)
+        });
+        let purges = self.volumes && !has_others;
+        let has_schedules = project.job(&name).is_some() && project.jobs.iter().any(|job| job.periodic.is_some());
+        let keeps_schedules = has_schedules && !purges && has_releases(&client, &name).await?;
+        remove_one_offs(&client, &name, keeps_schedules).await?;
+        project.jobs.retain(|job| job.periodic.is_none());
+        Box::pin(stop(&client, &project, self.timeout)).await?;
+        volumes.delete(&client).await?;
+        if purges {
+            Box::pin(purge(&client, &project, file)).await?;
+            print(&format!("Project {name:?} is removed."))?;
+        } else if self.volumes {
+            print(&format!("Project {name:?} is down. It keeps its job and variables, because it has further services."))?;
+        } else {
+            print(&format!("Project {name:?} is down. Its volumes are kept."))?;
+        }
+        Ok(Exit::Ok)
+    }
+
+    /// Whether the command is about this service.
+    fn is_chosen(&self, service: &str, file: Option<&Project>) -> bool {
+        if !self.services.is_empty() {
+            return self.services.iter().any(|name| name == service);
+        }
+        let Some(file) = file else { return true };
+        let is_inactive = file.inactive_services.iter().any(|name| name == service);
+        file.service(service).is_some() || (!is_inactive && flags::removes_orphans(self.remove_orphans))
+    }
+
+    /// Only the volumes that the active services of the file declare are deleted. Without a file, the project's jobs stand for it.
+    async fn chosen_volumes(
+        &self,
+        client: &Client,
+        project: &DeployedProject,
+        file: Option<&Project>,
+        staying: &[String],
+    ) -> anyhow::Result<ChosenVolumes> {
+        let mut chosen = ChosenVolumes::default();
+        for volume in own_volumes(client, project, file).await? {
+            let name = declared_name(&volume);
+            let users = users_of(project, name);
+            if !self.services.is_empty() && !users.iter().any(|user| self.services.contains(user)) {
+                continue;
+            }
+            let reason = if is_bind(&project.name, file, name) {
+                "has the data of a bound directory".to_owned()
+            } else if file.is_some_and(|file| file.volumes.iter().all(|declared| declared.name != name)) {
+                "the chosen files and profiles do not declare".to_owned()
+            } else if let Some(user) = users.iter().find(|user| staying.contains(user)) {
+                format!("the service {user} uses")
+            } else if let Some(other) = foreign_job(project, &volume.jobs) {
+                bail!("job {other:?} uses the volume {}, too; purge that job first, or leave out -v", volume.name);
+            } else {
+                chosen.deleted.push(volume);
+                continue;
+            };
+            chosen.kept.push((volume, reason));
+        }
+        Ok(chosen)
+    }
+
+    /// Warns if other jobs use these services.
+    async fn confirm_stop(
+        &self,
+        client: &Client,
+        project: &DeployedProject,
+        file: Option<&Project>,
+        services: &[String],
+    ) -> anyhow::Result<()> {
+        let users = Box::pin(network_users::find(client, project, file, services)).await?;
         for (job, network) in &users {
             note(&format!("warning: the job {job} is in the network {network}, and will no longer reach the services that stop"));
         }
@@ -113,57 +213,64 @@ impl DownArgs {
         if !users.is_empty() && !self.yes && !docker_name::is_active() && stdin::ask("Stop them anyway?").await? == Some(false) {
             bail!("nothing was stopped or deleted");
         }
+        Ok(())
+    }
+
+    async fn confirm_deletion(&self, project: &DeployedProject, volumes: &[HostVolume]) -> anyhow::Result<()> {
         // Docker does not ask, but it deletes the data of only one machine.
         let has_sites = project.jobs.iter().any(super::deployed::has_stages);
-        if !doomed.is_empty() && !self.yes && (has_sites || !docker_name::is_active()) {
-            let names = doomed.iter().map(|volume| format!("{} on {}", volume.name, volume.node_name)).collect::<Vec<_>>().join(", ");
-            match stdin::ask(&format!("The data of these volumes cannot be recovered: {names}.\nDelete them?")).await? {
-                Some(true) => {}
-                Some(false) => bail!("nothing was stopped or deleted"),
-                None => bail!("there is no terminal to confirm this: add --yes to delete {names}"),
-            }
+        if volumes.is_empty() || self.yes || (docker_name::is_active() && !has_sites) {
+            return Ok(());
         }
-        if !self.services.is_empty() {
-            Box::pin(remove::remove(&session, project, &self.services, self.timeout)).await?;
-            return delete_volumes(&client, &doomed, &binds).await.map(|()| Exit::Ok);
+        let names = volumes.iter().map(|volume| format!("{} on {}", volume.name, volume.node_name)).collect::<Vec<_>>().join(", ");
+        match stdin::ask(&format!("The data of these volumes is removed after a day: {names}.\nDelete them?")).await? {
+            Some(true) => Ok(()),
+            Some(false) => bail!("nothing was stopped or deleted"),
+            None => bail!("there is no terminal to confirm this: add --yes to delete {names}"),
         }
-        let has_schedules = project.job(&name).is_some() && project.jobs.iter().any(|job| job.periodic.is_some());
-        let keeps_schedules = has_schedules && !self.volumes && has_releases(&client, &name).await?;
-        remove_one_offs(&client, &name, keeps_schedules).await?;
-        project.jobs.retain(|job| job.periodic.is_none());
-        Box::pin(stop(&client, &project, self.timeout)).await?;
-        if !self.volumes {
-            print(&format!("Project {name:?} is down. Its volumes are kept."))?;
-            return Ok(Exit::Ok);
-        }
-        delete_volumes(&client, &doomed, &binds).await?;
-        let mut paths: Vec<String> = from_file.iter().flat_map(|file| &file.variables).map(|variable| variable.path.clone()).collect();
-        for job in &project.jobs {
-            paths.extend(variables::paths(job.json()));
-            paths.extend(variables::paths_of_versions(&client, &job.id).await?);
-        }
-        paths.sort();
-        paths.dedup();
-        for path in &paths {
-            match client.delete_variable(path, None).await {
-                Err(error) if !error.is_not_found() => return Err(error.into()),
-                _ => {}
-            }
-        }
-        // The jobs go last, because they name the rest if this command has to be repeated.
-        for job in &project.jobs {
-            client.stop_job(&job.id, &StopOptions { purge: true, ..StopOptions::default() }).await?;
-        }
-        let pushed = unless_denied(client.pushed_images(0, std::time::Duration::ZERO).await.map(|listed| listed.value))?;
-        let is_used = |id: &str| project.jobs.iter().any(|job| job.json().to_string().contains(id));
-        for image in pushed.iter().filter(|image| is_used(&image.id)) {
-            for sent in image.names.iter().filter(|sent| sent.starts_with(&Project::content_prefix(&name))) {
-                unless_denied(client.delete_pushed_image(sent).await)?;
-            }
-        }
-        print(&format!("Project {name:?} is removed."))?;
-        Ok(Exit::Ok)
     }
+}
+
+impl ChosenVolumes {
+    async fn delete(&self, client: &Client) -> anyhow::Result<()> {
+        for HostVolume { id, name, .. } in &self.deleted {
+            client.delete_volume_as_replaceable(id).await?;
+            print(&format!("Deleted volume {name}; for a day, `pannier volume recover {}` brings it back", short(id)))?;
+        }
+        for (HostVolume { name, .. }, reason) in &self.kept {
+            print(&format!("Kept volume {name}, which {reason}; `pannier volume delete {name}` deletes it"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes the variables, the jobs and the sent files of a stopped project.
+async fn purge(client: &Client, project: &DeployedProject, file: Option<&Project>) -> anyhow::Result<()> {
+    let mut paths: Vec<String> = file.iter().flat_map(|file| &file.variables).map(|variable| variable.path.clone()).collect();
+    for job in &project.jobs {
+        paths.extend(variables::paths(job.json()));
+        paths.extend(variables::paths_of_versions(client, &job.id).await?);
+    }
+    paths.sort();
+    paths.dedup();
+    for path in &paths {
+        match client.delete_variable(path, None).await {
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => {}
+        }
+    }
+    // The jobs go last, because they name the rest if this command has to be repeated.
+    for job in &project.jobs {
+        client.stop_job(&job.id, &StopOptions { purge: true, ..StopOptions::default() }).await?;
+    }
+    let pushed = unless_denied(client.pushed_images(0, std::time::Duration::ZERO).await.map(|listed| listed.value))?;
+    let is_used = |id: &str| project.jobs.iter().any(|job| job.json().to_string().contains(id));
+    for image in pushed.iter().filter(|image| is_used(&image.id)) {
+        for sent in image.names.iter().filter(|sent| sent.starts_with(&Project::content_prefix(&project.name))) {
+            unless_denied(client.delete_pushed_image(sent).await)?;
+        }
+    }
+    Ok(())
 }
 
 /// Compose prints nothing to standard output.
@@ -183,27 +290,33 @@ async fn has_releases(client: &Client, project: &str) -> Result<bool, ClientErro
     }
 }
 
+/// The jobs of `compose run`, and the schedules.
+async fn one_offs(client: &Client, project: &str) -> anyhow::Result<Vec<JobDocument>> {
+    let mut jobs = Vec::new();
+    for listed in unless_denied(client.list_jobs(Job::one_off_prefix(project).as_str()).await)? {
+        jobs.extend(super::deployed::job(client, &listed.id).await?.filter(|job| job.json()["Meta"][ONE_OFF_KEY] == project));
+    }
+    Ok(jobs)
+}
+
 /// Also removes the schedules with their variables. If it `keeps_schedules` for a rollback, it only stops them.
 async fn remove_one_offs(client: &Client, project: &str, keeps_schedules: bool) -> anyhow::Result<()> {
-    for job in unless_denied(client.list_jobs(Job::one_off_prefix(project).as_str()).await)? {
-        let found = super::deployed::job(client, &job.id).await?;
-        match found.filter(|job| job.json()["Meta"][ONE_OFF_KEY] == project) {
-            Some(own) if keeps_schedules && own.periodic.is_some() => containers::stop_job(client, &job.id).await?,
-            Some(_) => Box::pin(temporary_job::remove(client, &job.id)).await?,
-            None => {}
+    for job in one_offs(client, project).await? {
+        if keeps_schedules && job.periodic.is_some() {
+            containers::stop_job(client, &job.id).await?;
+        } else {
+            Box::pin(temporary_job::remove(client, &job.id)).await?;
         }
     }
     Ok(())
 }
 
-async fn delete_volumes(client: &Client, doomed: &[HostVolume], binds: &[HostVolume]) -> anyhow::Result<()> {
-    // A volume that can be recovered would keep the next `up` from making a new one.
-    for volume in doomed {
-        client.delete_volume(&volume.id, false, true).await?;
-        print(&format!("Deleted volume {}", volume.name))?;
-    }
-    for HostVolume { name, .. } in binds {
-        print(&format!("Kept volume {name}, which has the data of a bound directory; `pannier volume delete {name}` deletes it"))?;
+/// Ends the `compose run` commands of some services, which may use their volumes.
+async fn remove_commands(client: &Client, project: &str, is_chosen: &impl Fn(&str) -> bool) -> anyhow::Result<()> {
+    for job in one_offs(client, project).await? {
+        if job.periodic.is_none() && job.task_groups.iter().all(|group| is_chosen(&group.name)) {
+            Box::pin(temporary_job::remove(client, &job.id)).await?;
+        }
     }
     Ok(())
 }
@@ -244,11 +357,6 @@ pub fn users_of(project: &DeployedProject, volume: &str) -> Vec<String> {
     let uses =
         |group: &&Value| group["Volumes"].as_object().is_some_and(|requests| requests.values().any(|request| request["Source"] == volume));
     project.groups().filter(uses).map(|group| name_of(group).to_owned()).collect()
-}
-
-fn is_only_used_by(project: &DeployedProject, services: &[String], volume: &str) -> bool {
-    let users = users_of(project, volume);
-    !users.is_empty() && users.iter().all(|user| services.contains(user))
 }
 
 /// Stops each service before those that it depends on, and then the jobs.

@@ -70,6 +70,11 @@ pub fn print_warnings(project: &Project) {
     project.warnings.iter().for_each(|warning| note(&warning.render(colour)));
 }
 
+/// Whether `--remove-orphans` is given, or its variable is set.
+pub fn removes_orphans(has_flag: bool) -> bool {
+    has_flag || std::env::var("COMPOSE_REMOVE_ORPHANS").ok().and_then(|text| crate::argv::boolean(&text)) == Some(true)
+}
+
 /// Fails unless the project has all these services.
 pub fn require_services<'a>(project: &Project, mut names: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
     match names.find(|name| project.service(name).is_none()) {
@@ -141,6 +146,23 @@ impl ProjectFlags {
             return Ok((name, None));
         }
         let project = Box::pin(self.outline(&connection.open()?.client, &[])).await.context(UNKNOWN_NAME)?;
+        Ok((project.name.clone(), Some(project)))
+    }
+
+    /// Like [`Self::name`], but only `-p` without a chosen file stands for the whole project, as in Docker. `COMPOSE_PROJECT_NAME` does
+    /// so only where there is no file. The `named` services are active whatever their profiles say.
+    pub async fn name_and_files(&self, connection: &Connection, named: &[String]) -> anyhow::Result<(String, Option<Project>)> {
+        let has_chosen_files = std::env::var_os("COMPOSE_FILE").is_some_and(|files| !files.is_empty());
+        let bare_name = if self.project_name.is_some() && !has_chosen_files { self.given_name() } else { self.name_without_files()? };
+        if let Some(name) = bare_name {
+            return Ok((name, None));
+        }
+        let client = connection.open()?.client;
+        let mut project = Box::pin(self.outline(&client, &[])).await.context(UNKNOWN_NAME)?;
+        let inactive: Vec<String> = named.iter().filter(|name| project.inactive_services.contains(name)).cloned().collect();
+        if !inactive.is_empty() {
+            project = Box::pin(self.outline(&client, &inactive)).await?;
+        }
         Ok((project.name.clone(), Some(project)))
     }
 

@@ -15,7 +15,7 @@ use pannier_wire::types::status::JobStatus;
 /// The number of jobs that are read at once.
 const PARALLEL_REQUESTS: usize = 16;
 
-/// Each other job that shares one of the project's own networks with `services`, or with any service if none is named, and that network.
+/// Each other job that shares one of the project's own networks with `services`, and that network.
 pub async fn find(
     client: &Client,
     project: &DeployedProject,
@@ -24,7 +24,7 @@ pub async fn find(
 ) -> Result<BTreeSet<(String, String)>, ClientError> {
     // Only the file says which networks are external. Without it, the name decides.
     let prefix = format!("{}_", project.name);
-    let groups = project.groups().filter(|group| services.is_empty() || services.iter().any(|name| name == name_of(group)));
+    let groups = project.groups().filter(|group| services.iter().any(|name| name == name_of(group)));
     let mut own: BTreeSet<String> = groups.flat_map(networks_of).collect();
     own.retain(|name| from_file.map_or_else(|| name.starts_with(&prefix), |file| !file.external_networks.contains(name)));
     let mut users = BTreeSet::new();

@@ -207,7 +207,6 @@ impl ChangeArgs {
     async fn update<'a>(&self, session: &'a Session) -> anyhow::Result<Update<'a>> {
         let outline = self.project.outline(&session.client, &self.services).await?;
         flags::require_services(&outline, self.scale.iter().map(|(service, _)| service))?;
-        let from_environment = std::env::var("COMPOSE_REMOVE_ORPHANS").ok().and_then(|text| crate::argv::boolean(&text));
         let request = Request {
             services: self.services.clone(),
             recreation: match (self.force_recreate, self.no_recreate) {
@@ -216,7 +215,7 @@ impl ChangeArgs {
                 _ => Recreation::IfChanged,
             },
             pull: self.images.pull,
-            removes_orphans: self.remove_orphans || from_environment == Some(true),
+            removes_orphans: flags::removes_orphans(self.remove_orphans),
             switches_volumes: self.switch_volumes,
             ..Request::default()
         };
