@@ -24,6 +24,14 @@ pub struct ProjectChange {
     pub jobs: Vec<JobChange>,
     pub submitter: Option<Arc<Actor>>,
     pub at: Timestamp,
+    /// The index at which the leader saw no running step. The change is rejected if the scheduler has placed one since.
+    #[serde(default)]
+    pub steps_checked_at: Option<u64>,
+}
+
+impl ProjectChange {
+    /// The format level of [`Self::steps_checked_at`].
+    pub const CHECKS_STEPS_SINCE: u32 = 18;
 }
 
 /// Each change gives its job one new version.

@@ -19,6 +19,7 @@ mod submission;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod turn;
 mod writes;
 
 pub use container::{Check, Container, ContainerState, Route};
@@ -28,4 +29,5 @@ pub use plan::{Draft, Neighbour, Note, Plan, PortMove, Refusal, draft, item_with
 pub use step::{Step, cancel, give_up, is_cancelled_at_sites, needs_steps, rollback_misses_sites, step, wait_for_sites};
 pub use submission::{Change, Files, Recreation, RollbackTarget, Submission, SubmittedJob};
 pub use survey::{Absence, ServiceProgress, survey};
+pub use turn::RunningStep;
 pub use writes::{JobAction, JobWrite, Reversion, VariableWrite, Writes};

@@ -23,6 +23,8 @@ pub struct Writes {
     /// A job comes before those that depend on it.
     pub jobs: Vec<JobWrite>,
     pub submitter: Option<Arc<Actor>>,
+    /// Identifies the request, so that its repetitions keep their place among the releases that wait.
+    pub ticket: Option<u64>,
 }
 
 #[derive(Clone)]

@@ -91,6 +91,7 @@ impl From<ServerError> for ApiError {
                 Rejection::VariableConflict | Rejection::VariableLocked | Rejection::VariableNotLocked | Rejection::ObjectConflict { .. },
             ) => StatusCode::CONFLICT,
             ServerError::Rejected(Rejection::JoinRefused(_)) | ServerError::Forbidden(_) => StatusCode::FORBIDDEN,
+            ServerError::Busy(_) => StatusCode::LOCKED,
             ServerError::Timeout => StatusCode::GATEWAY_TIMEOUT,
             // Nomad sends 500, and its clients recognise the text. 503 tells other clients that they can try again.
             ServerError::NoLeader => StatusCode::SERVICE_UNAVAILABLE,

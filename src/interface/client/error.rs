@@ -97,6 +97,14 @@ impl ClientError {
         }
     }
 
+    /// For a release that was not made because it is not its turn: for whom it has to wait.
+    pub fn reason_to_wait(&self) -> Option<&str> {
+        match self {
+            Self::Status { code: 423, message } => Some(message.trim()),
+            _ => None,
+        }
+    }
+
     /// Like [`Self::is_denied`], but also for the refusals that have their own explanation.
     pub fn is_forbidden(&self) -> bool {
         matches!(self, Self::Denied { .. } | Self::Status { code: 403, .. })

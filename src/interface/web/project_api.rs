@@ -12,6 +12,10 @@ use pannier_wire::types::project::{ProjectRelease, ProjectStatus, ReleaseRequest
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How often, and at which interval, a release is submitted while it has to wait for its turn.
+const TURN_ATTEMPTS: u32 = 150;
+const TURN_INTERVAL: Duration = Duration::from_secs(2);
+
 const UPGRADING: &str =
     "the servers are being upgraded, and cannot store releases yet. Until then, `pannier compose up` and `pannier compose env set` work";
 
@@ -42,7 +46,7 @@ pub async fn release(context: &PageContext, key: &JobKey, number: u64) -> Result
 }
 
 pub async fn submit(context: &PageContext, key: &JobKey, request: &ReleaseRequest) -> Result<ReleaseResponse, RequestError> {
-    let response: ReleaseResponse = match Box::pin(context.call(Method::PUT, &address(key, "/releases"), request)).await {
+    let response = match Box::pin(submit_in_turn(context, key, request)).await {
         // An older leader lacks the route.
         Err(error) if matches!(error.status, StatusCode::NOT_IMPLEMENTED | StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => {
             return Err(RequestError { message: UPGRADING.to_owned(), ..error });
@@ -54,6 +58,19 @@ pub async fn submit(context: &PageContext, key: &JobKey, request: &ReleaseReques
     let mut applied = store.watch_applied();
     let _ = tokio::time::timeout(READ_TIMEOUT, applied.wait_for(|_| store.load().index() >= response.index)).await;
     Ok(response)
+}
+
+/// The API's `wait` would also wait for the end of the release, which the project's page shows instead.
+async fn submit_in_turn(context: &PageContext, key: &JobKey, request: &ReleaseRequest) -> Result<ReleaseResponse, RequestError> {
+    let mut attempts = 1;
+    loop {
+        let result = context.call(Method::PUT, &address(key, "/releases"), request).await;
+        if attempts == TURN_ATTEMPTS || !result.as_ref().is_err_and(|error| error.status == StatusCode::LOCKED) {
+            return result;
+        }
+        attempts += 1;
+        tokio::time::sleep(TURN_INTERVAL).await;
+    }
 }
 
 pub fn cancel_address(key: &JobKey, number: u64) -> String {

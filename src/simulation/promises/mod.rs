@@ -67,6 +67,7 @@ pub enum Breach {
     ForeignResource,
     ForeignName,
     UntrueCrossings,
+    StepKilled,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -88,7 +89,7 @@ impl Breach {
             PlacedAfterCancellation | LostRecord | UntrueRecord => "confirmed",
             TooManyStopped | TooManyRunning => "planned",
             HeldNodeChanged | StageSkipped | WindowIgnored => "held",
-            MixedReleases | OpenRelease | BadReleaseStays | UntrueOutcome | StartedBeforeDependency => "whole",
+            MixedReleases | OpenRelease | BadReleaseStays | UntrueOutcome | StartedBeforeDependency | StepKilled => "whole",
             TwoWriters | OlderData => "one writer",
             LossWithoutCause | LossUnstated | LossUnderstated => "bounded loss",
             SuspendedWithoutCause => "no worse",

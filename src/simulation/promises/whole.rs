@@ -12,8 +12,8 @@ use crate::scenario::project::{WORKER, has_schedule, items_of, schedule_key, sec
 use crate::scenario::{Act, Behaviour, Feature, JobAct, NodeAct, job_key};
 use crate::tasks::{Role, Task};
 use crate::world::World;
-use pannier_model::Job;
 use pannier_model::project_release::{ProjectRelease, ReleaseCause, ReleaseFailure, ReleasePhase};
+use pannier_model::{Job, StopReason};
 use pannier_state::State;
 
 /// A fault may affect a release that is requested this long after its end.
@@ -76,6 +76,21 @@ pub fn check_version(world: &World, task: &Task) -> Option<Violation> {
     let meanwhile = own.job.modify_index..own.create_index;
     let was_stopped = world.state.job_versions(&own.job.key).iter().any(|job| job.stop && meanwhile.contains(&job.job_modify_index));
     was_stopped.then(|| Violation::of_task(Breach::MixedReleases, task, "is of a version from before the stop of its project"))
+}
+
+/// Only its own release, or a stop of the project, ends a migration before its time.
+pub fn check_stop(world: &mut World, task: &Task) {
+    let state = Arc::clone(&world.state);
+    let Some(run) = state.allocation(task.allocation).filter(|_| task.role == Role::Migrate) else { return };
+    let Some(own) = state.specification(&run.job).filter(|_| StopReason::of(run) == Some(StopReason::NotNeeded)) else { return };
+    let versions = state.job_versions(&run.job.key);
+    let mut later = versions.iter().rev().filter(|job| job.job_modify_index > run.create_index);
+    let Some(next) = later.find(|job| job.stop || !job.differs_only_in_counts(own)) else { return };
+    let successor = state.releases_of_project(&run.job.key).find(|record| record.create_index == next.job_modify_index);
+    // A fault may have hidden the migration from the leader.
+    if let Some(record) = successor.filter(|_| !has_met_fault(world, task.release)) {
+        world.report(Violation::of_task(Breach::StepKilled, task, format_args!("is stopped for {}", describe(record))));
+    }
 }
 
 /// Judges each ended release at once, because the owner replaces a bad one later.

@@ -119,7 +119,9 @@ pub async fn execute(context: &Context, server: Arc<Server>, id: u128) -> Result
         Handler::Write(work) => request_id::scope(id, work(Arc::clone(&server))).await.map(index),
     };
     match result {
-        Err(error @ (ServerError::NoLeader | ServerError::Timeout | ServerError::Internal(_))) => Err(RpcError::Failed(error.to_string())),
+        Err(error @ (ServerError::NoLeader | ServerError::Timeout | ServerError::Internal(_) | ServerError::Busy(_))) => {
+            Err(RpcError::Failed(error.to_string()))
+        }
         result => Ok(result.map_err(|error| Refusal(error.to_string()))),
     }
 }

@@ -8,7 +8,7 @@ use super::jobs::check_index;
 use crate::projects::{JobChange, NextVersion, ProjectChange};
 use crate::{Rejection, State};
 use pannier_model::variable::{VariableChange, VariableKey};
-use pannier_model::{Job, JobKey, Text};
+use pannier_model::{Job, JobKey, JobType, Text};
 
 impl Transaction<'_> {
     pub(super) fn change_project(&mut self, change: &ProjectChange) -> Result<(), Rejection> {
@@ -23,6 +23,9 @@ impl Transaction<'_> {
 
     fn write_project(&mut self, change: &ProjectChange, before: &State) -> Result<(), Rejection> {
         let project = &change.project;
+        if let Some(index) = change.steps_checked_at {
+            check_no_later_step(before, project, index)?;
+        }
         for job in &change.jobs {
             self.close_version(&JobKey::new(project.namespace.clone(), job.id.clone()), job)?;
         }
@@ -100,6 +103,17 @@ impl Transaction<'_> {
         }
         Ok(())
     }
+}
+
+/// System jobs are left out, because a large fleet places steps all the time.
+fn check_no_later_step(state: &State, project: &JobKey, index: u64) -> Result<(), Rejection> {
+    for job in state.jobs_of_project(project).into_iter().filter(|job| job.job_type != JobType::System) {
+        let is_step = |name: &str| job.group(name).is_some_and(|group| group.run_once);
+        if let Some(run) = state.allocations_of_job(&job.key).find(|row| row.create_index > index && is_step(&row.group)) {
+            return Err(Rejection::ObjectConflict { noun: "step".into(), expected: index, found: run.create_index });
+        }
+    }
+    Ok(())
 }
 
 fn needed_paths(state: &State, project: &JobKey) -> BTreeSet<Text> {

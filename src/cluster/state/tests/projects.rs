@@ -42,6 +42,7 @@ fn next_release(state: &State) -> ProjectChange {
         jobs: vec![JobChange { id: "shop".into(), check_index, failed_since: None, version: specification, evaluation: None }],
         submitter: None,
         at,
+        steps_checked_at: None,
     }
 }
 
@@ -88,6 +89,21 @@ fn all_parts_are_written_or_none() {
         assert_eq!(state.variable("default", PATH).unwrap().modify_index, written_at);
         assert_eq!(state.job(&key()).unwrap().groups[0].variable_mark(), Some(written_at));
     }
+}
+
+#[test]
+fn a_change_is_rejected_if_a_step_was_placed_after_the_leader_looked() {
+    let mut state = State::default();
+    state.add_node(1, Timestamp(0));
+    let mut job = fixtures::job("shop", JobType::Service, 1);
+    job.meta.insert(PROJECT_KEY.into(), "shop".into());
+    job.groups[0].run_once = true;
+    let job = state.register(job, Timestamp(1));
+    let change = ProjectChange { steps_checked_at: Some(state.index()), ..next_release(&state) };
+    state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 7));
+    let (outcome, _) = apply(&mut state, command(change.clone()));
+    assert!(matches!(outcome, Err(Rejection::ObjectConflict { .. })), "{outcome:?}");
+    state.must(command(ProjectChange { steps_checked_at: Some(state.index()), ..change }));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::PortMove;
+use crate::RunningStep;
 use pannier_model::Text;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,6 +84,8 @@ pub enum Note {
     ValueInFiles(Text),
     #[error("The service {0:?} runs again, because data was restored or lost since its last run.")]
     StepUndone(Text),
+    #[error("The release has to wait, because {0}.")]
+    Waits(RunningStep),
 }
 
 fn orphans(services: &BTreeSet<(Text, bool)>) -> String {

@@ -105,6 +105,9 @@ impl Draft<'_> {
         }
         let changes = comparison.changes.clone();
         let writes = if refusals.is_empty() { self.record(comparison) } else { Writes::default() };
+        if writes.need_turn(self.deployed) {
+            self.notes.extend(self.deployed.running_step().map(Note::Waits));
+        }
         Plan { changes, jobs: self.jobs.into_iter().map(|submitted| submitted.job).collect(), notes: self.notes, refusals, writes }
     }
 

@@ -5,6 +5,7 @@ mod history;
 mod plans;
 mod sites;
 mod steps;
+mod turns;
 mod world;
 
 use self::world::World;

@@ -24,6 +24,9 @@ use pannier_util::clock::Timestamp;
 /// Jobs can change all the time, so the search for tags runs at most once in this time.
 const SEARCH_PAUSE: Duration = Duration::from_secs(1);
 
+/// The longest pause before the next check while the release of a new digest waits for its turn.
+const WAITING_PAUSE: Duration = Duration::from_secs(15);
+
 /// The checks that start together.
 const SLOTS: usize = 8;
 
@@ -77,14 +80,18 @@ impl Controller for ImageFollower {
         tracked.failures = if result.is_ok() { 0 } else { tracked.failures.saturating_add(1) };
         tracked.turn = tracked.turn.wrapping_add(usize::from(result.is_err()));
         let written = Box::pin(record_and_deploy(server, &key, &result)).await;
-        let pause = server.store().load().job(&key.0).and_then(|job| decision::pause(job, &key.1, tracked.failures));
+        let mut pause = server.store().load().job(&key.0).and_then(|job| decision::pause(job, &key.1, tracked.failures));
+        if let Err(ServerError::Busy(reason)) = &written {
+            tracing::info!(job = %key.0, image = %key.1, %reason, "a new image is not deployed yet");
+            pause = pause.map(|pause| pause.min(WAITING_PAUSE));
+        }
         match pause {
             Some(pause) => *tracked = Tracked { _poll: check(&mut self.polls, server, &key, pause, tracked.turn), ..*tracked },
             None => drop(self.tags.remove(&key)),
         }
         match written {
-            // The job has changed meanwhile.
-            Ok(()) | Err(ServerError::Rejected(_)) => Ok(()),
+            // The job has changed meanwhile, or the next check tries again.
+            Ok(()) | Err(ServerError::Rejected(_) | ServerError::Busy(_)) => Ok(()),
             Err(error) => Err(RoundError::new("a job could not follow its image", error)),
         }
     }

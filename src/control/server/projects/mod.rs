@@ -5,12 +5,14 @@ mod controller;
 mod records;
 mod routes;
 mod starts;
+mod turns;
 mod view;
 mod write;
 
 pub(crate) use self::controller::ReleaseController;
 pub use self::routes::NodeRoutes;
 pub(crate) use self::routes::{RouteProber, RouteProbes};
+pub(crate) use self::turns::ReleaseQueues;
 use crate::{Registered, Server, ServerError};
 use pannier_model::{Job, JobKey, Text, project_release};
 use pannier_releases::{Change, Refusal, StoredVariable, Submission, Writes};

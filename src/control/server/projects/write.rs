@@ -24,6 +24,7 @@ impl Server {
     ///
     /// # Errors
     /// A conflict of a job's index, a variable or an object means that another change came first. The caller may then plan again.
+    /// After [`ServerError::Busy`], it has to pause first.
     pub async fn write_project(&self, key: &JobKey, mut writes: Writes) -> Result<Vec<(Text, Registered)>, ServerError> {
         if writes.is_empty() {
             return Ok(Vec::new());
@@ -31,6 +32,8 @@ impl Server {
         if !is_automatic(&writes) && writes.jobs.iter().any(|write| !matches!(write.action, JobAction::Stop)) {
             check_registration(&self.store().load())?;
         }
+        let checked = self.store().load();
+        let has_turn = self.require_turn(&checked, key, &writes)?;
         for write in &mut writes.jobs {
             if let JobAction::Register(submitted) = &mut write.action {
                 Box::pin(self.pin_new_tags(&mut submitted.job)).await;
@@ -42,7 +45,10 @@ impl Server {
             Box::pin(self.route_probes.note_closed_ports(&state, new)).await;
         }
         let variables = Box::pin(self.variable_changes(key, &writes)).await?;
-        let change = self.project_change(key, &writes, variables)?;
+        let mut change = self.project_change(key, &writes, variables)?;
+        if has_turn && Box::pin(self.raft().can_use_level(ProjectChange::CHECKS_STEPS_SINCE)).await {
+            change.steps_checked_at = Some(checked.index());
+        }
         let jobs: Vec<_> = change.jobs.iter().map(|job| (job.id.clone(), job.evaluation.as_ref().map(|row| row.id))).collect();
         let id = request_id::next_proposal().unwrap_or_default();
         let outcome = Box::pin(self.propose_with_id(id, Command::ChangeProject { change })).await;
@@ -50,6 +56,7 @@ impl Server {
             request_id::reuse_proposal(id);
         }
         let index = outcome?.index;
+        self.release_queues.leave(key, writes.ticket);
         for release in &writes.releases {
             let failure = release.failure.as_ref().map(ToString::to_string);
             info!(project = %key, release = release.number, phase = ?release.phase, failure, "a release has a new phase");
@@ -76,6 +83,7 @@ impl Server {
             jobs,
             submitter: submitter(&state, key, writes),
             at,
+            steps_checked_at: None,
         }))
     }
 

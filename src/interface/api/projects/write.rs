@@ -1,5 +1,6 @@
 //! Submits and cancels releases.
 
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::call::{Call, CarriedOut, HandlerResult};
 use crate::handles::ServerError;
 use pannier_model::project_release::{ProjectRelease, ReleasePhase};
 use pannier_model::{Job, JobKey};
+use pannier_releases::Writes;
 use pannier_state::{Rejection, Table};
 use pannier_util::blocking;
 use pannier_wire::convert::optional_id;
@@ -26,6 +28,9 @@ const MAX_ATTEMPTS: usize = 5;
 
 /// No write to a release announces that it waits for its sites, so a request looks at this interval.
 const SITES_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause between the attempts of a request that waits for its turn.
+const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
 const NEEDS_UPGRADE: &str = "releases need pannier 0.17 on all servers; until then, deploy with `pannier compose up`";
 
@@ -41,22 +46,22 @@ struct Submitted {
 pub async fn submit(call: Call) -> HandlerResult {
     let call = Arc::new(call);
     let key = call.job_key()?;
-    let wait = call.query.written("wait").map(|_| call.query.wait()).transpose()?;
+    let deadline = call.query.written("wait").map(|_| call.query.wait()).transpose()?.map(|wait| Instant::now() + wait);
     call.api.server.read_barrier(false).await?;
     let Submitted { plan, is_dry_run, created, jobs } = match submitted_before(&call, &key) {
         Some(submitted) => submitted,
-        None => Box::pin(write(&call, &key)).await?,
+        None => Box::pin(write_in_turn(&call, &key, deadline)).await?,
     };
-    let wait = wait.filter(|_| !is_dry_run);
+    let deadline = deadline.filter(|_| !is_dry_run);
     // Sending the files of a failed release again is no success.
     let is_unfinished = |latest: &Arc<ProjectRelease>| {
-        latest.phase.is_open() || (wait.is_some() && !plan.files.is_empty() && latest.phase == ReleasePhase::Failed)
+        latest.phase.is_open() || (deadline.is_some() && !plan.files.is_empty() && latest.phase == ReleasePhase::Failed)
     };
     let release = created.clone().or_else(|| call.api.server.store().load().latest_release(&key).cloned().filter(is_unfinished));
     let store = call.api.server.store();
-    let (status, release) = match (release, wait) {
-        (Some(release), Some(wait)) => {
-            let (status, shown) = Box::pin(follow(&call, release, wait)).await?;
+    let (status, release) = match (release, deadline) {
+        (Some(release), Some(deadline)) => {
+            let (status, shown) = Box::pin(follow(&call, release, deadline)).await?;
             (status, Some(shown))
         }
         (Some(release), None) => (StatusCode::OK, Some(read::describe(&call, &call.visible(store.load()), &release))),
@@ -78,6 +83,28 @@ pub async fn cancel(call: Call) -> HandlerResult {
     call.written(state.index(), &read::describe(&call, &state, &cancelled))
 }
 
+/// Without a deadline, a release that has to wait is answered at once, and its caller repeats the request.
+async fn write_in_turn(call: &Arc<Call>, key: &JobKey, deadline: Option<Instant>) -> Result<Submitted, ApiError> {
+    loop {
+        let result = Box::pin(write(call, key)).await;
+        let has_to_wait = result.as_ref().is_err_and(|error| error.status == StatusCode::LOCKED);
+        if !has_to_wait || deadline.is_none_or(|deadline| deadline <= Instant::now() + TURN_INTERVAL) {
+            return result;
+        }
+        tokio::select! {
+            () = tokio::time::sleep(TURN_INTERVAL) => {}
+            () = call.api.stopped() => return Err(ServerError::NoLeader.into()),
+        }
+    }
+}
+
+/// The repetitions of a request have the same body.
+fn ticket(call: &Call) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&call.body);
+    hasher.finish()
+}
+
 async fn write(call: &Arc<Call>, key: &JobKey) -> Result<Submitted, ApiError> {
     let server = &call.api.server;
     for _ in 0..MAX_ATTEMPTS {
@@ -91,7 +118,7 @@ async fn write(call: &Arc<Call>, key: &JobKey) -> Result<Submitted, ApiError> {
         let number = plan.release().map(|release| release.number);
         let planned: Vec<&Job> = plan.jobs.iter().collect();
         let _reserved = crate::jobs::claims::reserve(call, &planned).await?;
-        let written = match server.write_project(key, plan.writes).await {
+        let written = match server.write_project(key, Writes { ticket: Some(ticket(call)), ..plan.writes }).await {
             Err(ServerError::Rejected(
                 Rejection::JobIndexConflict { .. } | Rejection::VariableConflict | Rejection::ObjectConflict { .. },
             )) => continue,
@@ -148,12 +175,11 @@ fn submitted_before(call: &Call, key: &JobKey) -> Option<Submitted> {
     Some(Submitted { plan, is_dry_run: false, created: Some(Arc::clone(release)), jobs })
 }
 
-/// Returns when the release has ended or is `waiting`, as the commands do, or when `wait` has passed. If the agent stops, the error lets
+/// Returns when the release has ended or is `waiting`, as the commands do, or at the deadline. If the agent stops, the error lets
 /// the next leader continue the request.
-async fn follow(call: &Call, mut release: Arc<ProjectRelease>, wait: Duration) -> Result<(StatusCode, api::ProjectRelease), ApiError> {
+async fn follow(call: &Call, mut release: Arc<ProjectRelease>, deadline: Instant) -> Result<(StatusCode, api::ProjectRelease), ApiError> {
     let store = call.api.server.store();
     let mut changes = store.watch_table(Table::ProjectReleases);
-    let deadline = Instant::now() + wait;
     let is_at_sites = store.load().jobs_of_project(&release.project).iter().any(|job| job.is_project_at_sites());
     loop {
         changes.mark_unchanged();

@@ -1,12 +1,12 @@
 //! Submits the release of a Compose project, and waits for its verdict.
 
 use crate::compose::deployed::DeployedProject;
-use crate::compose::{deploy_request, follow_release};
+use crate::compose::{deploy_request, follow_release, in_turn};
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
 use crate::output::{self, is_closed_pipe};
-use pannier_client::Client;
+use pannier_client::{Client, ClientError};
 use pannier_gitops::directory::Directory;
 use pannier_gitops::plan::Step;
 use pannier_gitops::release::{Release, ReleaseJob};
@@ -29,12 +29,13 @@ pub fn request(release: Release<'_>, switch_volumes: bool, commit: String) -> se
 
 /// The response has a release only if the cluster carries it out. If the servers cannot, this command does, as long as it `waits`.
 pub async fn submit(session: &Session, project: &str, request: ReleaseRequest, waits: bool) -> anyhow::Result<ReleaseResponse> {
-    match Box::pin(session.client.submit_release(project, &request)).await {
-        Err(error) if error.lacks_releases() => {
+    let submitted = in_turn(|| session.client.submit_release(project, &request)).await;
+    match submitted {
+        Err(error) if error.downcast_ref().is_some_and(ClientError::lacks_releases) => {
             let response = Box::pin(deploy_request(session, project, request, waits)).await?;
             Ok(ReleaseResponse { release: None, ..response })
         }
-        response => Ok(response?),
+        response => response,
     }
 }
 

@@ -57,7 +57,7 @@ use clap::Subcommand;
 
 pub use self::flags::ProjectFlags;
 pub(crate) use self::prepare::commit;
-pub(crate) use self::release::{deploy_request, follow_release};
+pub(crate) use self::release::{deploy_request, follow_release, in_turn};
 use crate::exit::Outcome;
 
 pub const ABOUT: &str = "Run the services of a Compose file";

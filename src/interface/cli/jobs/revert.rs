@@ -73,7 +73,7 @@ impl RevertArgs {
             return Ok(Exit::Ok);
         }
         let request = JobRevertRequest { job_id: id.clone(), job_version: version, enforce_prior_version, rerun: self.rerun };
-        let response = client.revert_job(&request).await?;
+        let response = crate::compose::in_turn(|| client.revert_job(&request)).await?;
         if !response.warnings.is_empty() {
             note(&format!("Warnings:\n{}", response.warnings.trim_end()));
         }

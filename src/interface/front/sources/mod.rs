@@ -71,11 +71,13 @@ struct Failure {
     message: String,
     /// The host has refused a request as one of too many.
     is_throttled: bool,
+    /// A release has to wait for its turn.
+    is_waiting: bool,
 }
 
 impl Failure {
     fn new(stage: SyncStage, message: &dyn std::fmt::Display) -> Self {
-        Self { stage, message: message.to_string(), is_throttled: false }
+        Self { stage, message: message.to_string(), is_throttled: false, is_waiting: false }
     }
 
     fn of_fetch(error: &GitError) -> Self {

@@ -40,6 +40,9 @@ const THROTTLED_RETRY: Duration = Duration::from_secs(30 * 60);
 /// The shortest pause while the source waits for a release, or for the successor of a job. It grows with their age.
 const WAITING_RETRY: Duration = Duration::from_secs(5);
 
+/// The pause between the attempts of a release that waits for its turn. The leader keeps its place for a few times as long.
+const TURN_RETRY: Duration = Duration::from_secs(3);
+
 /// The tables, other than that of jobs, whose changes can change a plan.
 const PLANNED_TABLES: [Table; 7] =
     [Table::Sources, Table::Namespaces, Table::NodePools, Table::AclPolicies, Table::Volumes, Table::Variables, Table::PushedImages];
@@ -161,10 +164,31 @@ impl Poller {
         let content = self.loaded.insert(loaded).result.clone()?;
         let indexes = indexes(&context.server.store().load(), source);
         if is_requested || self.compared.as_ref() != Some(&indexes) {
-            self.plan_and_apply(progress, &content, &principal, options).boxed().await?;
+            self.apply_in_turn(progress, &content, &principal, options).boxed().await?;
             self.compared = Some(indexes);
         }
         Ok(())
+    }
+
+    /// The sync goes on while a release waits, so that it keeps its commit and what a user has confirmed. The status says for whom.
+    async fn apply_in_turn(
+        &mut self,
+        progress: &mut Progress,
+        content: &Content,
+        principal: &Principal,
+        options: SyncOptions,
+    ) -> Result<(), Failure> {
+        loop {
+            let reason = match self.plan_and_apply(progress, content, principal, options).boxed().await {
+                Err(failure) if failure.is_waiting => failure.message,
+                result => return result,
+            };
+            let waiting = SourceStatus { notes: shortened(&mut reason.lines()), failure: None, ..progress.status.clone() };
+            self.store(&waiting).await.map_err(|error| Failure::new(SyncStage::Apply, &error))?;
+            tokio::time::sleep(TURN_RETRY).await;
+            // The next plan has to know what this one has written.
+            self.source = Arc::new(Source { status: progress.status.clone(), ..Source::clone(&self.source) });
+        }
     }
 
     async fn plan_and_apply(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use axum::http::StatusCode;
 use futures_util::FutureExt as _;
 
 use super::decision::{Planned, differs};
@@ -157,7 +158,9 @@ impl Writer<'_> {
             format!("/v1/project/{}/releases?namespace={}", percent::encode(&release.project.name), percent::encode(release.namespace));
         let failure = |cause: String| Failure::new(SyncStage::Apply, &format_args!("{subject}: {cause}"));
         let body = self.request_body(release, routes).map_err(|error| failure(error.to_string()))?;
-        let response = api.send(apply::Request { method: Method::Put, target, body }).await.map_err(|error| failure(error.message))?;
+        let refused =
+            |error: apply::Failure| Failure { is_waiting: error.status == Some(StatusCode::LOCKED.as_u16()), ..failure(error.message) };
+        let response = api.send(apply::Request { method: Method::Put, target, body }).await.map_err(refused)?;
         serde_json::from_slice(&response).map(Some).map_err(|error| failure(error.to_string()))
     }
 

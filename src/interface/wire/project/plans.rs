@@ -45,6 +45,7 @@ impl From<&Note> for PlanNote {
             Note::StaysStopped(_) => NoteCode::StaysStopped,
             Note::ValueInFiles(_) => NoteCode::ValueInFiles,
             Note::StepUndone(_) => NoteCode::StepUndone,
+            Note::Waits(_) => NoteCode::Waits,
         };
         Self { code, message: note.to_string() }
     }

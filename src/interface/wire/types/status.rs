@@ -429,6 +429,7 @@ words! {
         StaysStopped = "stays-stopped",
         ValueInFiles = "value-in-files",
         StepUndone = "step-undone",
+        Waits = "waits",
     }
 }
 

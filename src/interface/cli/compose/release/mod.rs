@@ -8,6 +8,7 @@ mod goal;
 mod local;
 pub mod plan;
 mod printer;
+mod turn;
 
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use anyhow::Context as _;
 
 pub use self::goal::{Goal, Need};
 use self::local::LocalController;
+use self::turn::Turn;
+pub(crate) use self::turn::in_turn;
 use super::interrupts::Interrupts;
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
@@ -39,14 +42,18 @@ pub struct Release {
 }
 
 impl Release {
-    /// Prints nothing.
+    /// Waits for its turn, and prints nothing but the reason for that.
     pub async fn submit(client: &Client, project: &str, request: ReleaseRequest) -> anyhow::Result<Self> {
+        in_turn(|| Self::submit_once(client, project, &request)).await
+    }
+
+    async fn submit_once(client: &Client, project: &str, request: &ReleaseRequest) -> anyhow::Result<Self> {
         let has_files = request.converted.is_some() || request.compose.is_some();
         let goes_back = !request.no_rollback;
-        let (mut response, local) = match Box::pin(client.submit_release(project, &request)).await {
+        let (mut response, local) = match Box::pin(client.submit_release(project, request)).await {
             Err(error) if error.lacks_releases() => {
                 let mut local = Box::new(LocalController::new(client, project));
-                (Box::pin(local.submit(request)).await?, Some(local))
+                (Box::pin(local.submit(request.clone())).await?, Some(local))
             }
             response => (response?, None),
         };
@@ -134,11 +141,21 @@ pub async fn deploy(
     goal: &Goal,
     interrupts: &mut Interrupts,
 ) -> anyhow::Result<Option<Release>> {
-    // A release whose number is not known could not be cancelled.
-    let submitting = Box::pin(Release::submit(&session.client, project, request));
-    let Some(mut release) = interrupts.until_second(submitting).await.transpose()? else {
-        note("\nThe cluster may have got the change; `pannier compose ps` shows the services.");
-        return Ok(None);
+    let mut turn = Turn::new(goal.timeout);
+    let mut release = loop {
+        // A release whose number is not known could not be cancelled.
+        let submitting = Box::pin(Release::submit_once(&session.client, project, &request));
+        let Some(result) = interrupts.until_second(submitting).await else {
+            note("\nThe cluster may have got the change; `pannier compose ps` shows the services.");
+            return Ok(None);
+        };
+        if let Some(release) = turn.check(result)? {
+            break release;
+        }
+        if interrupts.until_first(Box::pin(turn.pause())).await.is_none() {
+            note("\nNothing was deployed.");
+            return Ok(None);
+        }
     };
     plan::print_notes(&release.response.plan);
     let is_reached = Box::pin(follow::until(session, &mut release, goal, interrupts)).await?;
