@@ -178,6 +178,7 @@ impl State {
         let failed_deployment = self.failed_deployment(job).filter(|_| !has_recovered());
         condition.problems.extend(failed_deployment);
         condition.problems.sort_by(|a, b| a.kind.cmp(&b.kind).then(b.count.cmp(&a.count)));
+        let is_open_run = || job.is_run() && self.unfinished_status(job).is_some();
         condition.health = match condition.problems.first().map(|problem| problem.kind) {
             Some(ProblemKind::Failed | ProblemKind::Deployment { .. }) => JobHealth::Failed,
             Some(ProblemKind::Restarting) => JobHealth::Restarting,
@@ -188,7 +189,7 @@ impl State {
             None if starting > 0 => JobHealth::Starting,
             None if job.is_asleep() => JobHealth::Asleep,
             None if condition.running == 0 && stopped > 0 => JobHealth::Stopped,
-            None if condition.running == 0 && condition.complete > 0 => JobHealth::Complete,
+            None if condition.running == 0 && condition.complete > 0 && !is_open_run() => JobHealth::Complete,
             None if condition.running + stopped < wanted && condition.complete == 0 => JobHealth::Starting,
             None => JobHealth::Running,
         };

@@ -171,7 +171,10 @@ pub fn retire_because(view: &dyn StateView, allocation: &Arc<Allocation>, why: S
     if allocation.is_client_terminal() {
         return None;
     }
-    if is_down(view.node(allocation.node_id).as_deref()) {
+    let node = view.node(allocation.node_id);
+    // A cancelled run does not wait for `lost_after`, because its end may hold up a schedule or a batch.
+    let is_run = || view.job_spec(&allocation.job).is_some_and(|job| job.job_type.is_batch());
+    if is_down(node.as_deref()) || (node.is_some_and(|node| node.status == NodeStatus::Disconnected) && is_run()) {
         return Some(lost(allocation, StopReason::NodeLost));
     }
     (!allocation.is_server_terminal()).then(|| stop(allocation, why))

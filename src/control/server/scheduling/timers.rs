@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pannier_model::{AllocClientStatus, Allocation, EvalId, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, JobStatus};
+use pannier_model::{AllocClientStatus, Allocation, EvalId, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, JobStatus, JobType};
 use pannier_state::{Change, State};
 
 /// Whether the evaluation waits for the end of `lost_after`, or for the time at which a run is rescheduled.
@@ -17,9 +17,10 @@ pub(super) fn is_for_allocations(evaluation: &Evaluation) -> bool {
 /// The job whose timers may be obsolete after this change.
 pub(super) fn affected_job(change: &Change) -> Option<&JobKey> {
     match change {
-        Change::Allocation { before: Some(before), after, .. } if before.history.follow_up_eval.is_some() => {
-            let statuses = |row: &Allocation| (row.client_status, row.desired_status);
-            (after.as_deref().map(statuses) != Some(statuses(before))).then_some(&before.job.key)
+        Change::Allocation { before: Some(before), after: Some(after), .. } => {
+            let has_changed = before.client_status != after.client_status || before.desired_status != after.desired_status;
+            let is_successful_replacement = after.history.previous.is_some() && after.ran_successfully();
+            (has_changed && (before.history.follow_up_eval.is_some() || is_successful_replacement)).then_some(&after.job.key)
         }
         Change::Job { key, before: Some(_), after: Some(after), .. } if after.status == JobStatus::Pending => Some(key),
         _ => None,
@@ -31,15 +32,21 @@ pub(super) fn obsolete(state: &State, key: &JobKey) -> Vec<EvalId> {
     let Some(job) = state.job(key).filter(|_| !timers.is_empty()) else { return Vec::new() };
     let mut newest = BTreeMap::new();
     for row in state.allocations_of_job(key) {
-        let create_index = newest.entry((&row.group, row.index)).or_insert(0);
-        *create_index = row.create_index.max(*create_index);
+        let known = newest.entry((&row.group, row.index)).or_insert(row);
+        if row.create_index > known.create_index {
+            *known = row;
+        }
     }
     let mut for_return = BTreeSet::new();
     let mut for_retry = BTreeSet::new();
     for row in state.allocations_of_job(key).filter(|row| !row.is_server_terminal()) {
-        if row.client_status == AllocClientStatus::Unknown {
+        let newest = newest[&(&row.group, row.index)];
+        // The timer makes an unknown allocation lost. A run need not wait for that once a replacement has done the work.
+        let is_done =
+            job.job_type == JobType::Batch && row.history.next.is_some() && newest.ran_successfully() && !newest.is_server_terminal();
+        if row.client_status == AllocClientStatus::Unknown && !is_done {
             for_return.extend(row.history.follow_up_eval);
-        } else if may_be_retried(job, row) && newest[&(&row.group, row.index)] == row.create_index {
+        } else if may_be_retried(job, row) && newest.create_index == row.create_index {
             for_retry.extend(row.history.follow_up_eval);
         }
     }

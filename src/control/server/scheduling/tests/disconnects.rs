@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use pannier_model::{Allocation, JobStatus, NodeStatus};
+use pannier_model::run::RunStatus;
+use pannier_model::{Allocation, NodeStatus};
+use pannier_state::condition::JobHealth;
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -32,8 +34,9 @@ impl Cluster {
         self.settle();
     }
 
-    fn status_of_run(&self, row: &Allocation) -> JobStatus {
-        self.state.job(&row.job.key).unwrap().status
+    /// `None` if the run has ended.
+    fn status_of_run(&self, row: &Allocation) -> Option<RunStatus> {
+        self.state.unfinished_status(self.state.job(&row.job.key).unwrap())
     }
 }
 
@@ -49,7 +52,7 @@ fn a_run_ends_with_its_task_after_a_disconnect() {
             cluster.report(&row, *status);
             cluster.settle();
         }
-        assert_eq!(cluster.status_of_run(&row), JobStatus::Dead, "{reports:?}");
+        assert_eq!(cluster.status_of_run(&row), None, "{reports:?}");
     }
 }
 
@@ -59,10 +62,33 @@ fn a_new_leader_ends_a_run_that_an_obsolete_timer_has_kept_open() {
     cluster.set_status_of_node(&row, NodeStatus::Disconnected);
     cluster.set_status_of_node(&row, NodeStatus::Ready);
     cluster.report(&row, AllocClientStatus::Complete);
-    assert_eq!(cluster.status_of_run(&row), JobStatus::Pending, "`apply` derives the same status as in 0.17");
+    assert_eq!(cluster.status_of_run(&row), Some(RunStatus::Queued), "`apply` derives the same status as in 0.17");
+    let job = cluster.state.job(&row.job.key).unwrap();
+    assert_ne!(cluster.state.condition(job, cluster.now()).health, JobHealth::Complete, "the condition agrees with the record");
     cluster.pipeline = PlanPipeline::new(&cluster.state, Limits::default());
     cluster.settle();
-    assert_eq!(cluster.status_of_run(&row), JobStatus::Dead);
+    assert_eq!(cluster.status_of_run(&row), None);
+}
+
+#[test]
+fn a_run_ends_when_a_replacement_has_done_its_work() {
+    let (mut cluster, row) = Cluster::with_run(|_| ());
+    cluster.set_status_of_node(&row, NodeStatus::Disconnected);
+    let replacement = Arc::clone(cluster.state.allocations().find(|other| other.id != row.id).unwrap());
+    cluster.report(&replacement, AllocClientStatus::Complete);
+    cluster.settle();
+    assert_eq!(cluster.status_of_run(&row), None);
+    assert_eq!(cluster.state.allocations().count(), 2);
+}
+
+#[test]
+fn a_cancelled_run_does_not_wait_for_its_disconnected_node() {
+    let (mut cluster, row) = Cluster::with_run(|group| group.disconnect.replace = false);
+    cluster.set_status_of_node(&row, NodeStatus::Disconnected);
+    let stopped = Job { stop: true, ..Job::clone(cluster.state.job(&row.job.key).unwrap()) };
+    cluster.register(stopped);
+    cluster.settle();
+    assert_eq!(cluster.status_of_run(&row), None);
 }
 
 #[test]
@@ -91,13 +117,13 @@ fn a_run_ends_when_a_new_version_takes_its_retry_away() {
     let (mut cluster, row) = Cluster::with_run(|group| group.reschedule.delay = Duration::from_secs(3600));
     cluster.report(&row, AllocClientStatus::Failed);
     cluster.settle();
-    assert_eq!(cluster.status_of_run(&row), JobStatus::Pending, "it waits for its retry");
+    assert_eq!(cluster.status_of_run(&row), Some(RunStatus::Queued), "it waits for its retry");
     assert_eq!(cluster.state.allocations().count(), 1);
     let mut changed = Job::clone(cluster.state.job(&row.job.key).unwrap());
     changed.groups[0].reschedule.attempts = 0;
     cluster.register(changed);
     cluster.settle();
-    assert_eq!(cluster.status_of_run(&row), JobStatus::Dead);
+    assert_eq!(cluster.status_of_run(&row), None);
 }
 
 #[test]
