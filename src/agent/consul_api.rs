@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use super::config::AgentConfig;
 use pannier_consul::{Agent, Catalogue, Instance, Registrant, router};
-use pannier_front::is_of_task;
+use pannier_front::LocalUsers;
 use pannier_model::NodeId;
 use pannier_model::job_keys::{KeyRefusal, KeyReply, KeyRequest};
 use pannier_node::FollowedData;
@@ -44,18 +44,25 @@ pub async fn bind(config: &AgentConfig) -> Option<TcpListener> {
 }
 
 /// The HTTP service for that port.
-pub fn service(config: &AgentConfig, node: Option<NodeId>, followed: &Arc<FollowedData>, link: Arc<dyn NodeLink>) -> axum::Router {
+pub fn service(
+    config: &AgentConfig,
+    node: Option<NodeId>,
+    followed: &Arc<FollowedData>,
+    link: Arc<dyn NodeLink>,
+    users: LocalUsers,
+) -> axum::Router {
     let agent = Agent {
         datacenter: config.datacenter.clone(),
         node: config.node_name(),
         node_id: node.map(|node| node.to_string()).unwrap_or_default(),
         address: config.bind_addr().to_string(),
     };
-    router(agent, Arc::new(Services { followed: Arc::clone(followed), node, link })).layer(axum::middleware::from_fn(add_registrant))
+    let registrant = axum::middleware::from_fn(move |request, next| add_registrant(users.clone(), request, next));
+    router(agent, Arc::new(Services { followed: Arc::clone(followed), node, link })).layer(registrant)
 }
 
-async fn add_registrant(mut request: Request<Body>, next: Next) -> Response<Body> {
-    if request.method() != Method::GET && !is_of_task(&request).await {
+async fn add_registrant(users: LocalUsers, mut request: Request<Body>, next: Next) -> Response<Body> {
+    if request.method() != Method::GET && users.is_of_operator(&request).await {
         request.extensions_mut().insert(Registrant::Operator);
     }
     next.run(request).await

@@ -9,7 +9,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::config::AgentConfig;
 use super::disk_reserve::DiskReserve;
-use super::{AgentError, roles};
+use super::{AgentError, local_access, roles};
 use pannier_node::{NodeConfig, unmount_secrets};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
@@ -17,6 +17,9 @@ use pannier_util::random::random_u128;
 
 /// Version of the directory's layout. A newer one is refused.
 const FORMAT: u32 = 1;
+
+/// The file with that version.
+const VERSION: &str = "version";
 
 /// Prefix for the names of temporary directories.
 pub const TEMPORARY: &str = "pannier-dev-";
@@ -47,6 +50,10 @@ impl DataDir {
             let directory = path.join(private);
             make_private(&directory).map_err(problem)?;
             fs::set_permissions(&directory, Permissions::from_mode(0o700)).map_err(problem)?;
+        }
+        // This comes before the version file, so that a crash cannot make a new directory look like an older one.
+        if !path.join(VERSION).exists() {
+            local_access::store_restriction(&path).map_err(problem)?;
         }
         check_format(&path)?;
         roles::record(config, &path).map_err(problem)?;
@@ -102,7 +109,7 @@ pub fn failed_in(data_dir: &Path) -> impl Fn(io::Error) -> AgentError + Copy {
 
 /// Writes the version file of a new directory, or checks the existing one.
 fn check_format(path: &Path) -> Result<(), AgentError> {
-    let marker = path.join("version");
+    let marker = path.join(VERSION);
     let problem = |reason: String| AgentError::DataDirectory { path: path.to_owned(), reason };
     match fs::read_to_string(&marker) {
         Ok(text) => match text.trim().parse::<u32>() {

@@ -84,7 +84,8 @@ pub fn start(
         parts.tasks.spawn(pannier_front::keep_upgrades(pannier_front::UpgradeContext { forwarder, server, server_name, programs }));
     }
     let browser_guard = config.http_api_response_headers.clone();
-    let front = Front::new(forwarder, FrontConfig { protection, browser_guard, data_dir: data_dir.to_owned(), seal_key });
+    let local_users = parts.local_access.users();
+    let front = Front::new(forwarder, FrontConfig { protection, local_users, browser_guard, data_dir: data_dir.to_owned(), seal_key });
 
     let root_router = match parts.node.clone() {
         Some(node) => LocalView { node, context, auditor }.add_to(front.root_router()),

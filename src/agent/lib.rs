@@ -32,6 +32,7 @@ mod installed_token;
 mod layer_port;
 mod leave;
 mod listeners;
+mod local_access;
 mod local_agent;
 mod logging;
 #[cfg(test)]
@@ -79,7 +80,8 @@ use self::process::End;
 use self::upgrade::Upgrade;
 pub use self::upgrade::roll_back_unless_started;
 use pannier_cli::AgentArgs;
-use pannier_cli::stopped_agent::Repairs;
+use pannier_cli::stopped_agent::{Repairs, StateReader};
+use pannier_state::snapshot;
 use pannier_util::open_files;
 
 /// The reason why the agent did not start or had to stop. The operator sees this text.
@@ -122,6 +124,11 @@ pub const REPAIRS: Repairs = Repairs {
     prepare_recovery: |data_dir, backup| Box::pin(async { Ok(cluster::recovery::prepare(data_dir, backup).await?) }),
     reset_identity: |data_dir, invitation| Box::pin(async { Ok(cluster::new_identity::reset(data_dir, invitation).await?) }),
     keep_identity: |data_dir| Box::pin(async { Ok(cluster::new_identity::keep(data_dir).await?) }),
+    state_reader: StateReader {
+        index: snapshot::index_of,
+        contents: snapshot::contents,
+        pushed_images_in_use: |state| Ok(snapshot::decode(state)?.pushed_images_in_use()),
+    },
 };
 
 /// Runs an agent until it is stopped. Returns 0 after an orderly stop; otherwise prints the reason to standard error and returns 1.

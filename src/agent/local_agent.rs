@@ -8,9 +8,10 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 
 use super::config::AgentConfig;
+use super::local_access::LocalAccess;
 use super::logging::LogLines;
 use super::upgrade::Upgrade;
-use pannier_api::handles::{AgentDescription, AgentHandle, KeptPrograms, LogLevel, LogLine, ProgramHandle};
+use pannier_api::handles::{AgentDescription, AgentHandle, KeptPrograms, LogLevel, LogLine, ProgramHandle, RestrictError};
 use pannier_util::clock::Timestamp;
 use pannier_util::version::{self, NOMAD_VERSION};
 
@@ -22,10 +23,18 @@ pub struct LocalAgent {
     lines: LogLines,
     upgrade: Arc<Upgrade>,
     kept_programs: Option<KeptPrograms>,
+    local_access: Arc<LocalAccess>,
 }
 
 impl LocalAgent {
-    pub fn new(config: &AgentConfig, address: SocketAddr, rpc: SocketAddr, lines: LogLines, upgrade: &Arc<Upgrade>) -> Self {
+    pub fn new(
+        config: &AgentConfig,
+        address: SocketAddr,
+        rpc: SocketAddr,
+        lines: LogLines,
+        upgrade: &Arc<Upgrade>,
+        local_access: &Arc<LocalAccess>,
+    ) -> Self {
         let description = AgentDescription {
             name: config.node_name(),
             region: config.region.clone(),
@@ -39,7 +48,7 @@ impl LocalAgent {
             oidc_issuer: config.server.oidc_issuer.clone(),
             config: shown(config),
         };
-        Self { description, lines, upgrade: Arc::clone(upgrade), kept_programs: None }
+        Self { description, lines, upgrade: Arc::clone(upgrade), kept_programs: None, local_access: Arc::clone(local_access) }
     }
 
     pub fn with_kept_programs(self, programs: KeptPrograms) -> Self {
@@ -49,7 +58,9 @@ impl LocalAgent {
 
 impl AgentHandle for LocalAgent {
     fn description(&self) -> AgentDescription {
-        self.description.clone()
+        let mut description = self.description.clone();
+        description.config["ACL"]["OpenToLocalUsers"] = self.local_access.admits_every_user().into();
+        description
     }
 
     fn log_lines(&self, level: LogLevel) -> mpsc::Receiver<LogLine> {
@@ -89,6 +100,10 @@ impl AgentHandle for LocalAgent {
 
     fn kept_programs(&self) -> Option<&KeptPrograms> {
         self.kept_programs.as_ref()
+    }
+
+    fn restrict_local_users(&self) -> Result<(), RestrictError> {
+        self.local_access.restrict()
     }
 }
 

@@ -28,6 +28,7 @@ use super::image_peers::ImagePeers;
 use super::ingress::{self, LocalIngress};
 use super::layer_port::LayerPort;
 use super::listeners::listen_http;
+use super::local_access::LocalAccess;
 use super::local_agent::LocalAgent;
 use super::logging::LogLines;
 use super::network_services::{BridgeServices, ConsulApi, Supervisor};
@@ -117,7 +118,7 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     parts.start_node(config, data_dir, address, Arc::new(LocalLink(Arc::clone(&server)))).await?;
     // Nothing listens at this address, but clients expect a server to have an RPC port.
     let rpc = SocketAddr::new(address.ip(), config.rpc_address().port());
-    let agent = LocalAgent::new(config, address, rpc, lines, upgrade);
+    let agent = LocalAgent::new(config, address, rpc, lines, upgrade, &parts.local_access);
     http::start(&mut parts, config, data_dir, Backend::Standalone { server, seal_key, rpc }, agent, listeners);
     info!("the web interface: http://{address}/ui/");
     Ok(parts)
@@ -148,6 +149,7 @@ pub struct Parts {
     history: Option<Arc<LocalHistory>>,
     runtime: Arc<TaskRuntime>,
     pub callers: Callers,
+    pub local_access: Arc<LocalAccess>,
     /// Background tasks. They run until they are stopped.
     pub tasks: JoinSet<()>,
     /// The listeners of the API.
@@ -172,6 +174,7 @@ impl Parts {
             ingress: None,
             history: None,
             callers: Callers::new(runtime.cgroups().disabled_reason().is_none()),
+            local_access: Arc::new(LocalAccess::load(config, data_dir)),
             runtime,
             tasks: JoinSet::new(),
             serving: JoinSet::new(),
@@ -206,6 +209,7 @@ impl Parts {
         self.ingress = Box::pin(LocalIngress::start(config, data_dir, self.runtime.cgroups().shims_group())).await?;
         node_config.attributes = self.ingress.as_ref().map(|ingress| ingress.attributes()).unwrap_or_default();
         node_config.attributes.extend(self.clone_check.as_ref().map(|check| (BOOT_ATTRIBUTE.into(), check.boot().to_string().into())));
+        node_config.is_open_to_local_users = self.local_access.users().is_open;
         self.link = Some(Arc::clone(&link));
         self.advertised = config.is_clustered().then_some(address.ip());
         node_config.helper_cgroup = self.runtime.cgroups().shims_group();
@@ -247,7 +251,7 @@ impl Parts {
             self.tasks.spawn(followed.run(NodeId(0), link));
         }
         if let Some(listener) = consul {
-            let router = consul_api::service(config, self.node_id(), &responses, key_link);
+            let router = consul_api::service(config, self.node_id(), &responses, key_link, self.local_access.users());
             consul_router.send_replace(Some(router.clone()));
             let guard = Arc::new(self.callers.clone());
             self.serving.spawn(pannier_api::serve_guarded(

@@ -117,6 +117,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/node/pools", "PUT DELETE /v1/node/pool/{name}", "DELETE /v1/evaluations", "PUT /v1/namespace",
         "PUT DELETE /v1/namespace/{name}", "PUT /v1/client/images/pull", "PUT /v1/client/images/import", "PUT /v1/client/images/prune",
         "PUT /v1/client/metadata", "GET PUT /v1/client/gc", "GET PUT /v1/client/allocation/{id}/gc", "PUT /v1/agent/servers",
+        "PUT /v1/agent/restrict-local",
         "PUT /v1/agent/join", "GET /v1/agent/monitor", "DELETE /v1/operator/raft/peer", "PUT /v1/operator/raft/transfer-leadership",
         "PUT /v1/agent/force-leave", "GET /v1/operator/join-tokens", "DELETE /v1/operator/join-token/{id}",
         "GET /v1/acl/tokens", "DELETE /v1/acl/token/{id}",
@@ -370,6 +371,9 @@ fn a_server_grants_each_principal_its_rights() {
     loopback(&server, &format!("{identity}{PROXIED}")).assert_level(Discover);
     loopback(&server, &identity).assert_pages(Nothing);
     root(&server).assert_level(Everything);
+    for (headers, level) in tokens(&server) {
+        Sender::Socket(server.data_dir().join("api.sock"), headers).assert_level(level);
+    }
     assert_task_socket(&socket, &identity);
     let workload = Sender::Socket(socket, identity);
     assert_eq!(["web", "db"].map(|job| workload.send("GET", &format!("/v1/var/nomad/jobs/{job}")).0), [404, 403]);
@@ -472,6 +476,7 @@ fn a_node_serves_its_own_routes_and_the_servers_authorize_the_others() {
     for (headers, level) in tokens(&server).into_iter().chain(others) {
         loopback(&node, &headers).assert_routes(DENIED, |template, needs| needs <= if is_local(template) { Operate } else { level });
         if !headers.is_empty() {
+            Sender::Socket(node.data_dir().join("api.sock"), headers.clone()).assert_level(level);
             let task = Sender::Socket(socket.clone(), headers);
             task.assert_level(level);
         }

@@ -44,7 +44,7 @@ fn output(agent: &TestAgent, id: &str, (driver, user): (&str, &str), script: &st
     if driver == "docker" {
         (config["image"], config["network_mode"]) = (json!("box:1"), json!("host"));
     }
-    let task = json!({"Name": "t", "Driver": driver, "User": user, "Config": config, "Resources": {"CPU": 20, "MemoryMB": 32}});
+    let task = json!({"Name": "t", "Driver": driver, "User": user, "Config": config, "Identity": {"Env": true}, "Resources": {"CPU": 20, "MemoryMB": 32}});
     let group = json!({"Name": "g", "RestartPolicy": {"Attempts": 0, "Mode": "fail"}, "Tasks": [task]});
     agent.put("/v1/jobs", &json!({"Job": {"ID": id, "Type": "batch", "TaskGroups": [group]}}));
     agent.wait(&format!("{id} to end"), || agent.count(id, "complete") + agent.count(id, "failed") > 0);
@@ -72,22 +72,42 @@ fn a_task_has_only_the_rights_of_its_token() {
         token.trim()
     );
     for (number, task) in TASKS.into_iter().enumerate() {
-        assert_eq!(output(&agent, &format!("j{number}"), task, &script), ["200", "403", "403", "403", "200"], "{task:?}");
+        assert_eq!(output(&agent, &format!("j{number}"), task, &script), ["403", "403", "403", "403", "200"], "{task:?}");
     }
     assert_eq!(agent.try_request("PUT", "/v1/system/reconcile/summaries", "").unwrap().0, 200, "the operator needs no token");
     pages_and_consul_are_limited(&agent);
 }
 
 #[test]
-fn a_task_of_an_agent_without_tokens_may_only_read() {
+fn a_task_of_an_agent_without_tokens_has_only_its_identity() {
     if !can_run(&["busybox", "ip"]) {
         return;
     }
     enter_own_network();
     let agent = start("", &[]);
+    let script = format!(
+        "ask 127.0.0.1 {0} GET /v1/jobs A:a
+         ask 127.0.0.1 {0} GET /v1/services A:a
+         ask 127.0.0.1 {0} GET /v1/services X-Nomad-Token:$NOMAD_TOKEN",
+        agent.port
+    );
+    assert_eq!(output(&agent, "j", TASKS[0], &script), ["403", "403", "200"]);
+    pages_and_consul_are_limited(&agent);
+}
+
+#[test]
+fn a_task_of_an_upgraded_agent_may_still_read() {
+    if !can_run(&["busybox", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let mut agent = start("", &[]);
+    agent.kill_agent();
+    // Versions before 0.18 have not written this file.
+    fs::remove_file(agent.data_dir().join("local-users-restricted")).unwrap();
+    agent.launch();
     let script = format!("ask 127.0.0.1 {0} GET /v1/jobs A:a; ask 127.0.0.1 {0} PUT /v1/system/gc A:a", agent.port);
     assert_eq!(output(&agent, "j", TASKS[0], &script), ["200", "403"]);
-    pages_and_consul_are_limited(&agent);
 }
 
 fn pages_and_consul_are_limited(agent: &TestAgent) {
@@ -104,7 +124,7 @@ fn pages_and_consul_are_limited(agent: &TestAgent) {
          ask 127.0.0.1 8500 PUT /v1/agent/service/deregister/a A:a",
         agent.port
     );
-    assert_eq!(output(agent, "pages", TASKS[0], &script), ["200", "1", "200", "403"]);
+    assert_eq!(output(agent, "pages", TASKS[0], &script), ["403", "1", "200", "403"]);
     let (status, _) = agent.try_request("POST", "/ui/do/collect-garbage", &format!("proof={proof}")).expect("the agent answers");
     assert_eq!(status, 303, "the operator may send the same form");
 }

@@ -44,7 +44,9 @@ fn secrets_are_in_memory_and_open_to_the_users_of_a_container_only() {
     let (alloc, output) = first_output(&agent, "db");
     assert_eq!(output, "key writes tmpfs 2097152\n");
     let dir = agent.data_dir().join("alloc").join(alloc);
-    assert!(nobody_can_read(&dir.join("alloc/logs/t.stdout.0")));
+    assert!(nobody_can_read(&agent.data_dir().join("version")));
+    let log = dir.join("alloc/logs/t.stdout.0");
+    assert!(log.exists() && !nobody_can_read(&log));
     let key = dir.join("t/secrets/deep/key");
     assert!(key.exists() && !nobody_can_read(&key));
 

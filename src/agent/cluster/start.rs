@@ -141,7 +141,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     parts.clone_check = Some(Arc::clone(&clone_check));
     let node_link = Arc::new(OwnNodeLink::new(link.clone(), tls.clone(), entry.servers.clone()));
     parts.start_node(config, data_dir, api_advertised, Arc::clone(&node_link) as _).await?;
-    let agent = LocalAgent::new(config, api_advertised, advertised, lines, upgrade);
+    let agent = LocalAgent::new(config, api_advertised, advertised, lines, upgrade, &parts.local_access);
     let tunnels = Arc::new(Tunnels::default());
     let backend = Backend::Server {
         server: Arc::clone(&server),
@@ -348,7 +348,7 @@ async fn initialize_security(server: &Server, data_dir: &Path, authority: Author
         data_dir.join("server").display()
     );
     if server.store().load().object::<AclBootstrap>(&()).is_some_and(|bootstrap| bootstrap.is_open) {
-        println!("Until the first token is created, any user of a server's machine can get a management token:   pannier acl bootstrap");
+        println!("For a management token, run here as root or as a member of the group `pannier`:   pannier acl bootstrap");
     }
     Ok(())
 }
@@ -425,7 +425,7 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     clone_check.check_node(&link.relay_servers()).await?;
     parts.clone_check = Some(Arc::new(clone_check));
     parts.start_node(config, data_dir, advertised, Arc::clone(&link) as _).await?;
-    let agent = LocalAgent::new(config, api_address, api_address, lines, upgrade);
+    let agent = LocalAgent::new(config, api_address, api_address, lines, upgrade, &parts.local_access);
     let backend = Backend::Client { link: Arc::clone(&link), tls: tls.clone() };
     let front = http::start(&mut parts, config, data_dir, backend, agent, vec![api_listener]);
 

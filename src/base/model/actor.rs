@@ -7,7 +7,7 @@ use super::{Text, TokenId};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
     pub kind: ActorKind,
-    /// Of the token, task, node or source. The other kinds have none.
+    /// Of the token, local user, task, node or source. The other kinds have none.
     pub name: Text,
     pub accessor: Option<TokenId>,
     /// The commit that a source has applied.
@@ -47,6 +47,11 @@ pub enum ActorKind {
 impl Actor {
     /// The format level from which jobs have a submitter.
     pub const SINCE: u32 = 6;
+
+    /// A user of an agent's machine, without a token.
+    pub fn local_user(name: Text) -> Self {
+        Self { name, ..ActorKind::Local.into() }
+    }
 }
 
 impl From<ActorKind> for Actor {

@@ -30,6 +30,7 @@ pub mod interfaces;
 pub mod log_file;
 pub mod metrics;
 pub mod open_files;
+pub mod operator_group;
 pub mod percent;
 pub mod progress;
 pub mod query_string;

@@ -37,6 +37,9 @@ pub enum Resource<'a> {
 /// Whether `principal` has `capability` for `resource`. Whatever is not granted here is denied.
 #[must_use]
 pub fn authorize(principal: &Principal, capability: Capability, resource: Resource<'_>) -> bool {
+    if principal.is_other_user() && capability.amounts_to_root() {
+        return false;
+    }
     capability.level() <= level_of(principal) || has_grant(principal, capability, resource)
 }
 
@@ -53,9 +56,9 @@ fn level_of(principal: &Principal) -> Level {
         // The specifications of jobs on other nodes may contain secrets.
         Principal::RootOfNode(_) => Level::List,
         Principal::Loopback(Loopback::Unverified) => Level::Read,
-        // Any user of the machine can connect to loopback, so secrets need a token or root.
-        Principal::Loopback(Loopback::User) => Level::Operate,
-        Principal::Loopback(Loopback::StandaloneUser) => Level::Credentials,
+        // A program of such a user can be made to send a request to loopback, so secrets need a token or root's socket.
+        Principal::Loopback(Loopback::User | Loopback::OtherUser) => Level::Operate,
+        Principal::Loopback(Loopback::StandaloneUser | Loopback::StandaloneOtherUser) => Level::Credentials,
         Principal::Root | Principal::Agent | Principal::Unrestricted => Level::Everything,
     }
 }
@@ -136,6 +139,19 @@ mod tests {
         for capability in [Capability::ReadServices, Capability::StatusRead, Capability::ListJobs] {
             assert!(!authorize(&Principal::default(), capability, Resource::Cluster), "{capability:?}");
         }
+    }
+
+    #[test]
+    fn another_user_lacks_exactly_what_amounts_to_root() {
+        let lacking = |user, other| {
+            let has = |kind, capability| authorize(&Principal::Loopback(kind), capability, Resource::Cluster);
+            let differing = Capability::ALL.iter().filter(|capability| has(user, **capability) != has(other, **capability));
+            differing.map(|capability| capability.name()).collect::<Vec<_>>()
+        };
+        let in_cluster = ["alloc-node-exec", "use-raw-exec", "use-privileged", "use-host-paths", "host-volume-register", "source-write"];
+        assert_eq!(lacking(Loopback::User, Loopback::OtherUser), in_cluster);
+        let alone = [in_cluster.as_slice(), &["snapshot-restore", "issue-credentials"]].concat();
+        assert_eq!(lacking(Loopback::StandaloneUser, Loopback::StandaloneOtherUser), alone);
     }
 
     #[test]

@@ -219,6 +219,14 @@ capabilities! {
 }
 
 impl Capability {
+    /// Whether its holder can become root on a node.
+    pub fn amounts_to_root(self) -> bool {
+        let reaches_into_node = matches!(self, Self::UseRawExec | Self::UsePrivileged | Self::UseHostPaths | Self::AllocNodeExec);
+        // A source submits jobs later, when its creator is no longer known.
+        let gives_such_rights = matches!(self, Self::SourceWrite | Self::SnapshotRestore | Self::IssueCredentials);
+        reaches_into_node || gives_such_rights || self == Self::HostVolumeRegister || self.level() == Level::Everything
+    }
+
     /// Whether the rules for this capability are about such a resource.
     pub fn applies_to(self, resource: crate::Resource<'_>) -> bool {
         use crate::Resource::{Cluster, HostVolume, Job, Namespace, NodePool, Variable};

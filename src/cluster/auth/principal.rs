@@ -36,6 +36,12 @@ pub enum Principal {
 }
 
 impl Principal {
+    /// Whether this is a local user who has the rights of [`Loopback::User`], except for those that amount to root.
+    #[must_use]
+    pub fn is_other_user(&self) -> bool {
+        matches!(self, Self::Loopback(Loopback::OtherUser | Loopback::StandaloneOtherUser))
+    }
+
     /// The holder of one policy with this text.
     ///
     /// # Errors
@@ -58,14 +64,18 @@ pub struct Client {
 /// How far an agent trusts a process that connects over loopback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loopback {
-    /// Any process, with `acl { enabled = true }`. It may use the routes that Nomad serves without a token.
+    /// Any process. It may use the routes that Nomad serves without a token.
     Monitoring,
-    /// A task, or a process whose owner is not known.
+    /// On a machine that is open to all its users: a task, or a process whose owner is not known.
     Unverified,
-    /// A user or program that is no task.
+    /// Root, the agent's user or a member of the group `pannier`, outside of tasks.
     User,
     /// The same, on a standalone agent. It has no tokens, so its users need none for snapshots.
     StandaloneUser,
+    /// On a machine that is open to all its users: any other user, outside of tasks.
+    OtherUser,
+    /// The same, on a standalone agent.
+    StandaloneOtherUser,
 }
 
 /// A task, according to its identity token.

@@ -5,7 +5,7 @@ use axum::http::{Method, Request, Uri};
 use crate::audit::Sensitivity;
 use crate::denial::describe;
 use crate::handles::ServerError;
-use crate::jobs::operator_paths;
+use crate::jobs::{operator_paths, other_users};
 use crate::node_requests::unknown_allocation;
 use crate::owned_row::OwnedRow;
 use crate::query::{Namespace, Query};
@@ -141,6 +141,9 @@ impl Target {
             if group.is_some_and(TaskGroup::has_operator_paths) {
                 operator_paths::require_for_command(principal, &row.job.key)?;
             }
+            if let Some(specification) = state.specification(&row.job) {
+                other_users::require_for_command(principal, state, specification, &row.group, self.task.as_deref())?;
+            }
             let is_denied =
                 |privilege: Privilege| privilege != Privilege::HostPaths || !authorize(principal, Capability::UseHostPaths, job);
             if group.is_none_or(|group| group.tasks.iter().filter(is_meant).flat_map(privileges::of_command).any(is_denied))
@@ -196,6 +199,10 @@ impl Target {
     /// Whether this is the webhook of a source, which checks a secret of its own.
     pub fn is_webhook(&self) -> bool {
         self.route.is_some_and(|route| route.template == crate::sources::webhook::TEMPLATE)
+    }
+
+    pub fn is_bootstrap(&self) -> bool {
+        self.route.is_some_and(|route| route.template == "/v1/acl/bootstrap")
     }
 
     pub fn starts_run(&self) -> bool {

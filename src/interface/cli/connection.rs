@@ -95,9 +95,11 @@ impl Session {
 }
 
 impl Connection {
-    /// Connects through the root socket of the agent with this data directory.
+    /// Connects through the root socket of the agent with this data directory. A token in the environment is not sent.
     pub fn for_root(data_dir: &Path) -> Self {
-        Self { address: Some(format!("unix://{}", data_dir.join(ROOT_SOCKET).display())), ..Self::default() }
+        let address = Some(format!("unix://{}", data_dir.join(ROOT_SOCKET).display()));
+        // A blank flag overrides the environment, and is no token.
+        Self { address, token: Some(" ".to_owned()), ..Self::default() }
     }
 
     /// The same settings for the agent at another address.

@@ -11,6 +11,11 @@ use pannier_wire::types::acl::{AclBootstrapRequest, AclExplanation, AclPolicy, A
 const TOKEN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Client {
+    /// Ends the access without a token for all users of the machine whose `server_id` or `node_id` is `id`.
+    pub async fn restrict_local_users(&self, by: &str, id: &str) -> Result<(), ClientError> {
+        self.execute(ApiRequest::new(Method::PUT, &["agent", "restrict-local"]).query(by, id)).await
+    }
+
     /// Asks whether a stream broke because its token is no longer valid. The agent cannot say that within the stream.
     pub async fn ended_token(&self) -> Option<ClientError> {
         self.options.token.as_ref()?;

@@ -13,14 +13,15 @@ use axum::response::IntoResponse as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
+use crate::audit;
 use crate::authentication;
 use crate::browser_guard::BrowserGuard;
-use crate::callers::is_of_task;
+use crate::callers::LocalCaller;
 use crate::cluster_creation;
 use crate::forwarding::caller::ForwardedCaller;
 use crate::forwarding::wire::{FORWARDED, OF_ROOT, no_leader};
 use crate::forwarding::{Forwarder, Role, read_barrier};
-use crate::protection::{Protection, is_local};
+use crate::protection::{ConnectionRights, LocalUsers, Protection, is_local};
 use crate::remote_check::{self, Question, Verdict};
 use crate::response::text;
 use crate::revocation::Revocation;
@@ -28,11 +29,11 @@ use crate::web::is_of_another_site;
 use pannier_api::call::Source;
 use pannier_api::routes::ServedBy;
 use pannier_api::{
-    ApiError, DATA_DIR_HEADER, INVALID_TOKEN_HEADER, MISSING_CAPABILITY_HEADER, PERMISSION_DENIED, Remote, SOCKET_HEADER, Target,
-    socket_identity,
+    ApiError, DATA_DIR_HEADER, INVALID_TOKEN_HEADER, MISSING_CAPABILITY_HEADER, Remote, SOCKET_HEADER, Target, socket_identity,
 };
-use pannier_auth::Principal;
+use pannier_auth::{Loopback, Principal};
 use pannier_model::NodeId;
+use pannier_model::actor::Actor;
 use pannier_util::clock::Timestamp;
 
 /// The way by which a request has arrived.
@@ -62,8 +63,8 @@ enum Denial {
     Forbidden,
     /// Forbidden for a process on a cluster's machine. Root's commands then repeat the request through the socket.
     ForbiddenLocally,
-    /// A task on loopback tries to do more than read.
-    Task,
+    /// A task or another user on loopback tries what the operator may do.
+    NoOperator(LocalCaller),
     /// The socket of a task always needs a valid token.
     MissingToken,
     InvalidToken,
@@ -74,6 +75,7 @@ enum Denial {
 pub struct AccessControl {
     pub forwarder: Arc<Forwarder>,
     pub protection: Protection,
+    pub local_users: LocalUsers,
     pub browser_guard: BrowserGuard,
     pub data_dir: PathBuf,
     pub token_uses: crate::token_uses::TokenUses,
@@ -90,7 +92,7 @@ impl AccessControl {
         }
         let token = pannier_api::token_of(request.headers()).map(str::to_owned);
         // Commands find root's socket by this route, which denies nobody.
-        let names_data_dir = request.uri().path() == "/v1/agent/health" && !self.protection.is_standalone() && is_local(&request);
+        let names_data_dir = request.uri().path() == "/v1/agent/health" && is_local(&request);
         let mut response = self.admit_and_serve(origin, request).await;
         if response.status() == StatusCode::FORBIDDEN && token.is_some_and(|token| self.is_invalid(&token)) {
             response.headers_mut().insert(INVALID_TOKEN_HEADER, HeaderValue::from_static("1"));
@@ -103,8 +105,8 @@ impl AccessControl {
 
     /// Whether this agent checks tokens, and does not accept this one.
     fn is_invalid(&self, token: &str) -> bool {
-        let server = self.forwarder.role.server().filter(|_| matches!(self.protection, Protection::Tokens | Protection::TokensEverywhere));
-        server.is_some_and(|server| authentication::token(&server.store().load(), token, Timestamp::now()).is_none())
+        let Some(server) = self.forwarder.role.server() else { return false };
+        self.protection.checks_tokens() && authentication::token(&server.store().load(), token, Timestamp::now()).is_none()
     }
 
     fn name_data_dir(&self, response: &mut Response<Body>) {
@@ -133,11 +135,7 @@ impl AccessControl {
                 }
                 self.admit_network(&target, &mut request).await
             }
-            Origin::RootSocket => {
-                // The servers limit what root on a node may read.
-                request.headers_mut().insert(OF_ROOT, HeaderValue::from_static("1"));
-                Ok(Principal::Root)
-            }
+            Origin::RootSocket => self.admit_root(&target, &mut request).await,
             Origin::TaskSocket => self.admit_task(&target, &mut request).await,
             Origin::Node(node) => self.admit_node(&target, node, is_of_root, &mut request).await,
             Origin::Server => self.admit_server(&mut request).await,
@@ -146,7 +144,6 @@ impl AccessControl {
             Ok(principal) => principal,
             Err(denial) => return self.response_to(denial, &target),
         };
-        let principal = crate::local_user::identify(principal, &target, &request, &self.browser_guard).await;
         self.token_uses.note(pannier_api::token_of(request.headers()));
         // A node trusts the server that forwards a request. For all other routes, the API of a server makes this check.
         if target.served_by() == ServedBy::Node
@@ -184,11 +181,26 @@ impl AccessControl {
     async fn admit_network(&self, target: &Target, request: &mut Request<Body>) -> Result<Principal, Denial> {
         let protection = self.protection.of_request(request);
         let is_standalone = protection.is_standalone();
-        let ignores_tokens = is_standalone || protection == Protection::Off;
-        let token = if ignores_tokens { Token::Missing } else { self.token(target, request.headers()).await };
+        let token = match protection {
+            Protection::Tokens | Protection::TokensEverywhere => self.token(target, request.headers()).await,
+            // Only tasks have tokens here. Scripts for other clusters send theirs, too.
+            Protection::Standalone { limits_tasks: true } => match self.token(target, request.headers()).await {
+                token @ Token::Valid(Principal::Workload(_)) => token,
+                _ => Token::Missing,
+            },
+            Protection::Standalone { limits_tasks: false } | Protection::Development | Protection::Off => Token::Missing,
+        };
         // A proxy or a tunnel passes a webhook on with its public host name.
         if is_standalone && !target.is_webhook() {
             self.check_browser(request)?;
+        }
+        // The route is public, because it exists where the operator needs a token, too. Its handler refuses all others.
+        if target.is_bootstrap()
+            && is_local(request)
+            && self.check_browser(request).is_ok()
+            && self.local_users.is_of_operator(request).await
+        {
+            return Ok(Principal::Loopback(Loopback::User));
         }
         let holder = token.principal();
         if target.allows(&holder) {
@@ -197,19 +209,24 @@ impl AccessControl {
         // An API token is a limit, even an invalid one. A workload's token only adds rights.
         let is_limit = matches!(token, Token::Invalid | Token::Valid(Principal::Token(_) | Principal::Client(_)));
         let mut denial = if !is_standalone && is_local(request) { Denial::ForbiddenLocally } else { Denial::Forbidden };
-        if let Some(rights) = protection.without_token(request).filter(|_| !is_limit) {
-            let mut principal = rights.anybody;
-            // In a cluster, a task is told nothing special about a route that users may not use either.
-            if !target.allows_fully(&principal)
-                && let Some(user) = rights.user.filter(|user| is_standalone || target.allows(user))
-            {
-                if is_of_task(request).await { denial = Denial::Task } else { principal = user }
+        if !is_limit && let Some(rights) = protection.without_token(&self.local_users, request) {
+            let ConnectionRights { principal, caller } = rights.await;
+            if let Some(user) = caller.as_ref().and_then(LocalCaller::actor) {
+                audit::note_local_user(&user);
+                request.extensions_mut().insert(user);
             }
-            if target.allows(&principal) {
+            // The token may allow what amounts to root, and only the servers know that.
+            let prefers_token = matches!(token, Token::Unchecked) && principal.is_other_user();
+            if target.allows(&principal) && !prefers_token {
                 if !is_standalone && is_local(request) {
                     self.check_browser(request)?;
                 }
                 return Ok(principal);
+            }
+            if let Some(caller) = caller
+                && target.allows(&Principal::Loopback(protection.rights_of_operator()))
+            {
+                denial = Denial::NoOperator(caller);
             }
         }
         if self.forwarder.role.server().is_some() {
@@ -219,9 +236,24 @@ impl AccessControl {
             }
             return Ok(anonymous);
         }
-        // Where loopback needs no token, tokens count on a node only for tasks and for the requests that it forwards.
-        let may_use_token = is_for_servers(target) || self.protection == Protection::TokensEverywhere || matches!(denial, Denial::Task);
+        // Where the operator needs no token, a node asks the servers only for other callers and for the requests that it forwards.
+        let may_use_token =
+            is_for_servers(target) || self.protection == Protection::TokensEverywhere || matches!(denial, Denial::NoOperator(_));
         if may_use_token { self.admit_by_servers(target, request, denial).await } else { Err(denial) }
+    }
+
+    /// A token limits a request over root's socket, as it does over loopback.
+    async fn admit_root(&self, target: &Target, request: &mut Request<Body>) -> Result<Principal, Denial> {
+        let token = if self.protection.checks_tokens() { self.token(target, request.headers()).await } else { Token::Missing };
+        match token {
+            Token::Missing => {
+                // The servers limit what root on a node may read.
+                request.headers_mut().insert(OF_ROOT, HeaderValue::from_static("1"));
+                Ok(Principal::Root)
+            }
+            Token::Unchecked => self.admit_by_servers(target, request, Denial::Forbidden).await,
+            Token::Valid(_) | Token::Invalid => Some(token.principal()).filter(|holder| target.allows(holder)).ok_or(Denial::Forbidden),
+        }
     }
 
     async fn admit_task(&self, target: &Target, request: &mut Request<Body>) -> Result<Principal, Denial> {
@@ -255,6 +287,9 @@ impl AccessControl {
         let (caller, server) = ForwardedCaller::read(request.headers()).zip(self.forwarder.role.server()).ok_or(Denial::Forbidden)?;
         if let Some(address) = caller.source {
             request.extensions_mut().insert(Source(address));
+        }
+        if let Some(name) = &caller.local_user {
+            request.extensions_mut().insert(Arc::new(Actor::local_user(name.clone())));
         }
         let token = pannier_api::token_of(request.headers());
         if let Some(principal) = caller.principal(&server.store().load(), token) {
@@ -324,15 +359,7 @@ impl AccessControl {
                 self.name_data_dir(&mut response);
                 response
             }
-            Denial::Task => {
-                let problem = "this connection comes from a task, or its owner was not found, and without a token it may only read";
-                let way_out = if self.protection.is_standalone() {
-                    "`acl { enabled = true }` in the agent's configuration enables tokens"
-                } else {
-                    "send a token, as NOMAD_TOKEN; `pannier acl token create` makes one"
-                };
-                ApiError { message: format!("{PERMISSION_DENIED}: {problem}; {way_out}"), ..target.denial() }.into_response()
-            }
+            Denial::NoOperator(caller) => ApiError { message: self.protection.explain_refusal(&caller), ..target.denial() }.into_response(),
             // The texts are Nomad's.
             Denial::MissingToken => text(StatusCode::UNAUTHORIZED, "Unauthorized"),
             Denial::InvalidToken => text(StatusCode::FORBIDDEN, "Forbidden"),

@@ -2,12 +2,12 @@
 //!
 //! | module | step |
 //! |---|---|
-//! | `tls_guard`, `callers` | accepts a TCP connection, and tells the tasks of this machine from its users |
+//! | `tls_guard`, `callers` | accepts a TCP connection, and finds the user or task of this machine that has opened it |
 //! | `ingress` | takes the connections of the ingress's proxy, whose requests always need a token |
 //! | `protection`, `authentication` | finds the principals that the connection and the token prove |
 //! | `audit` | records changes, reads of secrets and denied requests |
 //! | `access` | selects the principal that [`pannier_auth::authorize()`] admits, or rejects the request |
-//! | `local_user`, `token_uses` | identifies a user for bootstrap and policies; records when tokens were used |
+//! | `token_uses` | records when tokens were used |
 //! | `remote_check` | lets the servers decide for an agent that knows no tokens |
 //! | `revocation` | ends streams and blocking queries when their caller loses its rights |
 //! | `run_wait` | splits the start of a run from the wait for its end |
@@ -29,7 +29,6 @@ mod image_copies;
 mod image_list;
 mod ingress;
 mod internal_routes;
-mod local_user;
 mod local_view;
 mod log_settings;
 mod protection;
@@ -57,7 +56,7 @@ use hyper::body::Incoming;
 use self::access::{AccessControl, Origin};
 pub use self::audit::{AuditLog, Auditor};
 pub use self::browser_guard::BrowserGuard;
-pub use self::callers::{Callers, is_of_task};
+pub use self::callers::Callers;
 use self::forwarding::wire;
 pub use self::forwarding::wire::API_PREFIX;
 pub use self::forwarding::{Forwarder, Role, Tunnels};
@@ -66,7 +65,7 @@ pub use self::ingress::relay_ingress;
 use self::internal_routes::InternalRoute;
 pub use self::local_view::LocalView;
 pub use self::log_settings::keep_log_settings;
-pub use self::protection::Protection;
+pub use self::protection::{LocalUsers, Protection};
 pub use self::sources::keep_sources;
 pub use self::tls_guard::TlsGuard;
 pub use self::upgrades::{UpgradeContext, keep_upgrades};
@@ -83,6 +82,7 @@ const NO_PAGES: &str = "This agent is no server: the web interface is at the ser
 
 pub struct FrontConfig {
     pub protection: Protection,
+    pub local_users: LocalUsers,
     pub browser_guard: BrowserGuard,
     /// It contains root's socket.
     pub data_dir: PathBuf,
@@ -99,10 +99,10 @@ pub struct Front {
 
 impl Front {
     pub fn new(forwarder: Arc<Forwarder>, config: FrontConfig) -> Arc<Self> {
-        let FrontConfig { protection, browser_guard, data_dir, seal_key } = config;
+        let FrontConfig { protection, local_users, browser_guard, data_dir, seal_key } = config;
         let server = forwarder.role.server().cloned();
         let token_uses = token_uses::TokenUses::new(server.clone());
-        let access = Arc::new(AccessControl { token_uses, forwarder, protection, browser_guard, data_dir });
+        let access = Arc::new(AccessControl { token_uses, forwarder, protection, local_users, browser_guard, data_dir });
         let web = server.zip(seal_key).map(|(server, seal_key)| WebAccess::new(Arc::clone(&access), server, seal_key));
         Arc::new(Self { access, web })
     }

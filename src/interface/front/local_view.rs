@@ -49,6 +49,8 @@ impl LocalView {
         let mode = request.headers().get(HEADER).map(Mode::parse);
         let reason = match mode {
             None => None,
+            // A token limits the request, and the local view cannot check it.
+            Some(Some(_)) if pannier_api::token_of(request.headers()).is_some() => None,
             Some(None) => return text(StatusCode::BAD_REQUEST, format!("the header {HEADER} must be `auto` or `always`")),
             Some(Some(Mode::Auto)) => self.outage(&cluster).await,
             Some(Some(Mode::Always)) => Some(Reason::Requested),

@@ -94,7 +94,7 @@ async fn require(store: Arc<Store>, capability: Capability, request: Request, ne
     }
     let problem = match (&viewer.principal, &viewer.token) {
         // The web interface has no sessions where it needs no token.
-        (Principal::Loopback(Loopback::User), _) => {
+        (Principal::Loopback(Loopback::User | Loopback::OtherUser), _) => {
             "This page needs a token: set NOMAD_TOKEN, and run `pannier ui -authenticate`".to_owned()
         }
         (_, None) => return ask_for_login(&store, &request),

@@ -66,10 +66,12 @@ pub trait Guard: Send + Sync + 'static {
 /// Who is at the other end of a connection over loopback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// A user or a program of this machine that is no task.
+    /// A process of root that is no task.
     Operator,
     /// A task, or anybody who cannot be told from one.
     Task,
+    /// A process of the user with this id that is no task.
+    User(u32),
 }
 
 /// The other end of a request's connection. Requests over connections that a [`Guard`] accepted have this extension.

@@ -11,6 +11,7 @@ mod leftovers;
 mod machine;
 mod mounts;
 mod nomad_link;
+mod operator;
 mod plan;
 mod resolver;
 mod root;
@@ -141,9 +142,10 @@ pub async fn install(options: &InstallOptions) -> Result<String, InstallError> {
     let manager = machine.is_running.then_some(machine.manager);
     let before = manager.map_or(Ok(Status::Inactive), Status::query)?;
     let needs_start = machine.is_running && (before != Status::Active || steps.iter().any(Step::needs_agent_restart));
+    let new_member = if machine.is_running { operator::missing_member() } else { None };
     if options.dry_run {
         let start = needs_start.then(|| format!("start {}, and wait until it is ready", machine.manager.name()));
-        return Ok(listing(steps.iter().map(ToString::to_string).chain(start)));
+        return Ok(listing(steps.iter().map(ToString::to_string).chain(start).chain(new_member.as_deref().map(operator::describe))));
     }
     let mut transaction = Transaction::default();
     let mut was_started = false;
@@ -165,7 +167,8 @@ pub async fn install(options: &InstallOptions) -> Result<String, InstallError> {
                 plan::FIRST_START_FILES.iter().for_each(|path| root.remove_file(path));
             }
             let advice = if options.as_nomad { nomad_link::advice(&root, &machine.bin_dir) } else { String::new() };
-            Ok(plan::summary(options, &machine, &steps, needs_start) + &advice)
+            let admission = new_member.map(|user| format!("\n{}", operator::admit(&user))).unwrap_or_default();
+            Ok(plan::summary(options, &machine, &steps, needs_start) + &advice + &admission)
         }
         // The agent keeps trying to join.
         Err(error @ InstallError::NotReady { .. }) => Err(error),

@@ -199,7 +199,7 @@ fn last_lines(log: &str) -> String {
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-fn run(program: &str, arguments: &[&str]) -> Result<String, InstallError> {
+pub fn run(program: &str, arguments: &[&str]) -> Result<String, InstallError> {
     let output = output(program, arguments)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());

@@ -10,7 +10,7 @@
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 use nix::libc;
@@ -78,6 +78,11 @@ impl AllocDir {
         Self { root: self.root.with_extension("partial") }
     }
 
+    /// All directories that the allocation can have below the root of all allocations.
+    pub fn with_siblings(&self) -> [PathBuf; 4] {
+        [self.root.clone(), pannier_runtime::kept_root::directory(&self.root), self.incoming().root, self.partial().root]
+    }
+
     /// The allocation that a directory below the root of all allocations belongs to.
     pub fn owner_of(name: &str) -> Option<AllocId> {
         let id = [".incoming", ".partial", ".roots"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
@@ -85,8 +90,10 @@ impl AllocDir {
     }
 
     /// Creates only the allocation's own directory. Idempotent.
+    ///
+    /// It keeps the node's users out: they could read the logs, and run a setuid program that root in a container has written.
     pub fn create_root(&self) -> io::Result<()> {
-        make(&self.root, 0o755)
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root)
     }
 
     fn create_for_logs(&self) -> io::Result<()> {
@@ -121,6 +128,10 @@ impl AllocDir {
             self.create()?;
         } else {
             self.create_for_logs()?;
+        }
+        if view != FileView::OwnRoot {
+            // The task passes through this directory, as any user.
+            make(&self.root, 0o755)?;
         }
         let dir = self.task(task);
         let task_dir = make_inside(&dir, task_mode)?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -76,6 +77,8 @@ pub struct NodeConfig {
     pub download_before_stop: bool,
     /// Whether the node saves traffic to the servers; see [`pannier_model::metered_link`].
     pub metered_link: bool,
+    /// Whether every user of the machine may use the agent's API without a token. The agent can end that at any time.
+    pub is_open_to_local_users: Arc<AtomicBool>,
     /// The directories in which backups may be stored.
     pub backup_dirs: Vec<PathBuf>,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
@@ -162,6 +165,7 @@ impl NodeConfig {
             enforce_ephemeral_disk: false,
             download_before_stop: true,
             metered_link: false,
+            is_open_to_local_users: Arc::default(),
             backup_dirs: Vec::new(),
             cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),
         }

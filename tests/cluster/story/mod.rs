@@ -76,7 +76,7 @@ fn complete_the_checklist(machine: Terminal<'_>, lines: &str) {
     machine.run(lines);
     // The standby may still make its first copy.
     assert!(comes_true(|| machine.try_run(DOCTOR).0), "{}", machine.try_run(DOCTOR).1);
-    assert!(machine.run(DOCTOR).contains("limited  access control"));
+    assert!(machine.run(DOCTOR).contains("fine     access control"));
 }
 
 /// Changes the image in the Compose file, and runs the lines in the developer's clone. Returns their output.

@@ -16,6 +16,12 @@ pub const DISK_PROBLEM: &str = "unique.storage.problem";
 /// The attribute that names the sticky disks which a node keeps for allocations that the servers do not know.
 pub const KEPT_DISKS: &str = "unique.storage.kept_disks";
 
+/// The attribute that names the directory with the files of allocations that neither the node's journal nor the servers know.
+pub const UNCLAIMED_FILES: &str = "unique.storage.unclaimed_files";
+
+/// The attribute of a node on whose machine every user may use the API without a token.
+pub const OPEN_TO_LOCAL_USERS: &str = "unique.acl.open_to_local_users";
+
 /// This key in the metadata of a drain says that the machine may be switched off at any time.
 pub const MAINTENANCE: &str = "maintenance";
 

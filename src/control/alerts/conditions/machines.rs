@@ -7,7 +7,7 @@ use super::{Conditions, Observations, condition, jobs, volumes};
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::ingress_address::CLOSED_PORT_PREFIX;
-use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, NETWORK_PROBLEM, NodeEventKind};
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, NETWORK_PROBLEM, NodeEventKind, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::security::Identity;
 use pannier_model::{AllocClientStatus, Allocation, Eligibility, JobKey, Node, NodeStatus};
@@ -35,6 +35,10 @@ pub(super) fn add_nodes(found: &mut Conditions, state: &State, observations: &Ob
         if let Some(disks) = node.attributes.get(KEPT_DISKS) {
             let title = format!("Node {} has sticky disks that the cluster's state lacks", node.name);
             let cause = format!("{disks}. An instance that starts on this node gets its disk; otherwise move the directory away");
+            found.add(about_node(ConditionKind::VolumeConflict, node, &title, &cause));
+        } else if let Some(directory) = node.attributes.get(UNCLAIMED_FILES) {
+            let title = format!("Node {} has files of unknown allocations", node.name);
+            let cause = format!("neither its journal nor the cluster's state has them. Copy what you need from {directory}, and delete it");
             found.add(about_node(ConditionKind::VolumeConflict, node, &title, &cause));
         }
         if let Some(condition) = port_blocked(state, node) {
@@ -140,6 +144,21 @@ fn disk_filling(observations: &Observations, node: &Node) -> Option<Condition> {
         importance: Importance::Harmless.when(!is_serious || is_silent(node)),
         ..about_node(ConditionKind::DiskFilling, node, &title, &cause)
     })
+}
+
+/// One condition covers all machines, because one command restricts them all.
+pub(super) fn add_open_machines(found: &mut Conditions, state: &State) {
+    let mut open = state.nodes().filter(|node| node.attributes.contains_key(OPEN_TO_LOCAL_USERS));
+    let Some(first) = open.next() else { return };
+    let machines = match open.count() {
+        0 => first.name.to_string(),
+        more => format!("{} and {more} more", first.name),
+    };
+    let title = format!("Every user of {machines} can control jobs without a token");
+    let cause =
+        "any account can stop jobs and read their secrets; add the users of your scripts to the group `pannier`, and shut out the others";
+    let commands = ["sudo pannier acl restrict-local".to_owned()];
+    found.add(condition(ConditionKind::OpenToLocalUsers, Subject::Cluster, "", &title, cause, &commands));
 }
 
 pub(super) fn add_clones(found: &mut Conditions, observations: &Observations) {

@@ -65,6 +65,7 @@ impl Conditions {
         let mut found = Self::default();
         let displaced = machines::add_nodes(&mut found, state, observations, now);
         machines::add_clones(&mut found, observations);
+        machines::add_open_machines(&mut found, state);
         machines::add_servers(&mut found, state, observations, now);
         maintenance::add(&mut found, state, now);
         volume_copies::add(&mut found, state);

@@ -15,10 +15,10 @@ pub async fn bootstrap(call: Call) -> HandlerResult {
     let state = call.api.server.store().load();
     require_tokens(&state)?;
     let open = state.object::<AclBootstrap>(&()).filter(|bootstrap| bootstrap.is_open).ok_or_else(|| already_done(&state))?;
-    // The front gives these principals only to callers on a server's own machine.
+    // The front gives these principals only to the operators of a server's own machine.
     if !matches!(call.principal, Principal::Root | Principal::Loopback(Loopback::User)) {
-        let problem = "Permission denied: ACL bootstrap works only on a server's own machine, over loopback or root's socket, and not from \
-                       a task or through a proxy";
+        let problem = "Permission denied: ACL bootstrap works only on a server's own machine, for root, the agent's user and the members of \
+                       the group `pannier`, and not from a task or through a proxy: run `sudo pannier acl bootstrap` there";
         return Err(ApiError::new(StatusCode::FORBIDDEN, problem));
     }
     let request: Option<AclBootstrapRequest> = call.json_or_default()?;

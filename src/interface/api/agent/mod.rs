@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 
 use super::call::{Call, HandlerResult, done};
-use super::handles::{AgentDescription, Peer, ServerStatus};
+use super::handles::{AgentDescription, Peer, RestrictError, ServerStatus};
 use super::{ApiError, NO_LEADER, NO_PATH_TO_NODE};
 use pannier_model::NodeId;
 use pannier_wire::types::agent::{
@@ -222,6 +222,16 @@ pub async fn host(call: Call) -> HandlerResult {
     let node = call.api.nodes.local().map(|node| node.node_id().to_string());
     let host_data = HostData { os: std::env::consts::OS.to_owned(), arch: std::env::consts::ARCH.to_owned(), version: agent.version };
     call.plain(&AgentHost { agent_id: node.unwrap_or(agent.name), host_data })
+}
+
+/// `node_id` and `server_id` select an agent. Requests for other agents were forwarded before.
+pub async fn restrict_local(call: Call) -> HandlerResult {
+    require_this_agent(&call)?;
+    match call.api.agent.restrict_local_users() {
+        Ok(()) => Ok(done()),
+        Err(error @ RestrictError::AccessControlIsOff) => Err(ApiError::bad_request(error.to_string())),
+        Err(error @ RestrictError::Storage(_)) => Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
+    }
 }
 
 /// Compares names of servers with and without the region.

@@ -165,6 +165,9 @@ fn restore_request(call: &Call, state: &State) -> Result<RestoreVolume, ApiError
         Some(_) => {}
         None => check_name(destination).map_err(ApiError::bad_request)?,
     }
+    if replaced.is_some_and(|volume| volume.registered_path.is_some()) {
+        crate::jobs::other_users::refuse(&call.principal, "the restore writes into a directory of the node as root")?;
+    }
     let node = (!node_id.is_empty()).then(|| node_id.parse().map_err(|_| ApiError::not_found("node not found"))).transpose()?;
     let (replaced, snapshot) = (replaced.map(|volume| volume.id), Text::from(backup.to_ascii_lowercase()));
     let abandons_node = abandon_node.unwrap_or(replace);

@@ -17,6 +17,23 @@ pub trait AgentHandle: Send + Sync + 'static {
     fn kept_programs(&self) -> Option<&KeptPrograms> {
         None
     }
+
+    /// Ends the access that all users of this machine have without a token. Idempotent.
+    ///
+    /// # Errors
+    /// The agent restricts nobody, or cannot store the change.
+    fn restrict_local_users(&self) -> Result<(), RestrictError> {
+        Err(RestrictError::AccessControlIsOff)
+    }
+}
+
+/// Why the users of a machine keep their access.
+#[derive(Debug, thiserror::Error)]
+pub enum RestrictError {
+    #[error("this agent admits every user: start it without -dev, and without `acl {{ enabled = false }}`")]
+    AccessControlIsOff,
+    #[error("the change cannot be stored in the data directory: {0}")]
+    Storage(#[from] std::io::Error),
 }
 
 /// Properties that do not change while the agent runs.

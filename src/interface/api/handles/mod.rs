@@ -12,7 +12,7 @@ mod node;
 mod program;
 mod server;
 
-pub use agent::{AgentDescription, AgentHandle, LogLevel, LogLine};
+pub use agent::{AgentDescription, AgentHandle, LogLevel, LogLine, RestrictError};
 pub use cluster::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerHealth};
 pub use error::NodeError;
 pub use exec::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};

@@ -113,6 +113,7 @@ fn checked(call: &Call, state: &State, request: &ImagePushRequest) -> Result<Pus
     if let Some(problem) = problem(request).or_else(|| platform_problem(state, &request.platform).filter(|_| !request.any_platform)) {
         return Err(ApiError::bad_request(problem));
     }
+    crate::jobs::other_users::require_for_push(&call.principal, state, &namespace, &request.names)?;
     Ok(PushedImage {
         namespace,
         id: request.id.as_str().into(),

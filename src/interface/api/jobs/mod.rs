@@ -12,6 +12,7 @@ pub(crate) mod json;
 pub mod launch;
 pub mod list;
 pub(crate) mod operator_paths;
+pub(crate) mod other_users;
 pub mod parse;
 pub mod plan;
 pub(crate) mod privileges;

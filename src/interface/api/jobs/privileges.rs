@@ -28,6 +28,7 @@ pub fn require(principal: &Principal, state: &State, job: &Job) -> Result<(), Ap
     crate::images::claims::require(principal, state, job)?;
     let current = state.job(&job.key).map(|current| &**current);
     super::operator_paths::require(principal, job, current)?;
+    super::other_users::require_for_job(principal, state, job, current)?;
     // The built-in rights that may submit jobs include all other privileges.
     if !matches!(principal, Principal::Client(_) | Principal::Workload(_)) {
         return Ok(());

@@ -14,7 +14,7 @@ use super::{named, node_of_allocation};
 use crate::call::{Call, HandlerResult};
 use crate::exec_socket::MAX_MESSAGE;
 use crate::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeApi, NodeError};
-use crate::jobs::{actions, operator_paths};
+use crate::jobs::{actions, operator_paths, other_users};
 use crate::{ApiContext, ApiError, NO_PATH_TO_NODE};
 use pannier_auth::Principal;
 use pannier_model::{AllocId, TaskGroup};
@@ -62,6 +62,17 @@ async fn run(mut call: Call, node: &dyn NodeApi, alloc: AllocId, task: Option<St
         && instance.job.group(&instance.group).is_some_and(TaskGroup::has_operator_paths)
     {
         operator_paths::require_for_command(&call.principal, &instance.job.key)?;
+    }
+    if call.principal.is_other_user()
+        && let Some(instance) = node.instance(alloc)
+    {
+        other_users::require_for_command(
+            &call.principal,
+            &call.api.server.store().load(),
+            &instance.job,
+            &instance.group,
+            task.as_deref(),
+        )?;
     }
     let has_terminal = call.query.flag("tty", false)?;
     let inputs = inputs(std::mem::take(call.stream.get_mut().unwrap_or_else(PoisonError::into_inner)));

@@ -31,6 +31,7 @@ pub async fn digest(call: Call) -> HandlerResult {
 }
 
 pub async fn import(call: Call) -> HandlerResult {
+    crate::jobs::other_users::refuse(&call.principal, "an import reads a file as root, and can replace the image of any task")?;
     let request: ImageImportRequest = call.json()?;
     let path = PathBuf::from(request.path);
     if !path.is_absolute() {

@@ -12,8 +12,8 @@ use pannier_wire::types::acl::{AclToken, BOOTSTRAP_TOKEN};
 
 /// Create the first management token, on a server
 ///
-/// It allows everything, like the operator's token in the data directory of the first server. Root can always create it. Other users can
-/// if the cluster was created with `acl { enabled = true }` and has had no token yet. More tokens come from `acl token create`.
+/// It allows everything, like the operator's token in the data directory of the first server. Root can always create it. Members of the
+/// group `pannier` can if the cluster was created with `acl { enabled = true }` and has had no token yet. More tokens come from `acl token create`.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:

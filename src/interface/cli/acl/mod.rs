@@ -7,6 +7,7 @@ mod deploy;
 mod explain;
 mod namespaces;
 mod policy;
+mod restrict_local;
 mod role;
 pub(crate) mod token;
 mod token_write;
@@ -34,6 +35,7 @@ pub enum AclCommand {
     #[command(subcommand, after_help = "Examples:\n  pannier acl binding-rule list")]
     BindingRule(binding_rule::Command),
     Explain(explain::ExplainArgs),
+    RestrictLocal(restrict_local::RestrictLocalArgs),
 }
 
 impl AclCommand {
@@ -46,6 +48,7 @@ impl AclCommand {
             Self::AuthMethod(command) => command.run().await,
             Self::BindingRule(command) => command.run().await,
             Self::Explain(args) => args.run().await,
+            Self::RestrictLocal(args) => args.run().await,
         }
     }
 }

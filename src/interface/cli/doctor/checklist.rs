@@ -145,10 +145,15 @@ fn quorum(health: &AutopilotHealth) -> Judgement {
 }
 
 fn access_control(config: &Value) -> Judgement {
+    const OPEN: &str = "other machines need a token, but local users can run jobs without one";
     const WAY_OUT: &str = "set `acl { enabled = true }` in /etc/pannier.d on each agent, and run `systemctl restart pannier`";
     match (config["ACL"]["Enabled"].as_bool(), config["ACL"]["EnabledForOtherMachines"].as_bool()) {
         (Some(true), _) => (Verdict::Fine, "this agent requires a token from other machines and from local users".to_owned()),
-        (_, Some(true)) => (Verdict::Limited, format!("other machines need a token, but local users can run jobs without one; {WAY_OUT}")),
+        (_, Some(true)) => match config["ACL"]["OpenToLocalUsers"].as_bool() {
+            Some(false) => (Verdict::Fine, "only root, this agent's user and the group `pannier` act without a token".to_owned()),
+            Some(true) => (Verdict::Limited, format!("{OPEN}; `sudo pannier acl restrict-local` ends that")),
+            None => (Verdict::Limited, format!("{OPEN}; upgrade this agent, and run `sudo pannier acl restrict-local`")),
+        },
         (_, Some(false)) => (Verdict::Broken, format!("everybody who reaches this agent controls the cluster; {WAY_OUT}")),
         (_, None) => (Verdict::Unknown, "this agent is too old to say whether it requires a token: see `pannier docs upgrades`".to_owned()),
     }
@@ -370,6 +375,8 @@ mod tests {
         let acl = |remote: Value| after(|all| all.config = Ok(json!({"ACL": {"Enabled": false, "EnabledForOtherMachines": remote}})));
         assert!(acl(json!(true)).starts_with("limited") && acl(json!(false)).starts_with("broken"));
         assert!(acl(Value::Null).starts_with("unknown"));
+        let local = |is_open: bool| json!({"ACL": {"EnabledForOtherMachines": true, "OpenToLocalUsers": is_open}});
+        assert_eq!([false, true].map(|is_open| access_control(&local(is_open)).0), [Verdict::Fine, Verdict::Limited]);
         assert!(after(|all| all.health = Ok(AutopilotHealth::default())).starts_with("broken   quorum"));
         assert!(after(|all| all.volumes = Ok(vec![volume(&Value::Null)])).starts_with("limited  standbys"));
         assert!(after(|all| all.volumes = Ok(vec![volume(&standby("no-room"))])).starts_with("broken   standbys"));

@@ -151,6 +151,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         NodeReverted,
         WindowsMissed,
         PortBlocked,
+        OpenToLocalUsers,
     ]
     .map(ConditionKind::name);
     let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance, DataUnprotected].map(ConditionKind::name);

@@ -59,9 +59,7 @@ impl<'a> Entry<'a> {
     pub fn begin(auditor: &'a Auditor, via: Via, node: Option<NodeId>, request: &mut Request<Body>) -> Self {
         let route = Target::of(request).route;
         let sensitivity = route.and_then(|route| Sensitivity::of(route, request.uri()));
-        // Root's socket ignores tokens, unless the node forwards the request.
-        let ignores_token = via == Via::RootSocket && node.is_none();
-        let token = pannier_api::token_of(request.headers()).filter(|token| !token.is_empty() && !ignores_token);
+        let token = pannier_api::token_of(request.headers()).filter(|token| !token.is_empty());
         let server = auditor.role.server().filter(|_| sensitivity.is_some());
         let holder = server.zip(token).and_then(|(server, token)| api_token_holder(&server.store().load(), token));
         let token = token.map(str::to_owned);
@@ -164,12 +162,18 @@ impl<'a> Entry<'a> {
     }
 
     fn caller(&mut self, state: &State, principal: Option<&Principal>) -> Actor {
+        let local_user = NOTES.try_with(|notes| notes.local_user.take()).unwrap_or_default();
+        if matches!(principal, Some(Principal::Loopback(_)))
+            && let Some(user) = &local_user
+        {
+            return Actor::clone(user);
+        }
         let admitted = self.actor.as_deref().cloned().or_else(|| actors::of_principal(state, principal?));
         let known = admitted.or_else(|| self.holder.take()).or_else(|| holder(state, self.token.as_ref()?));
         known.unwrap_or_else(|| match self.via {
             _ if self.token.is_some() => ActorKind::UnknownToken.into(),
             Via::RootSocket => ActorKind::Root.into(),
-            _ if self.is_local => ActorKind::Local.into(),
+            _ if self.is_local => local_user.map_or_else(|| ActorKind::Local.into(), Arc::unwrap_or_clone),
             _ => ActorKind::Anonymous.into(),
         })
     }

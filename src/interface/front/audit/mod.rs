@@ -30,6 +30,7 @@ use crate::forwarding::Role;
 use crate::forwarding::wire::OF_ROOT;
 use pannier_auth::Principal;
 use pannier_model::NodeId;
+use pannier_model::actor::Actor;
 use pannier_util::metrics::Registry;
 
 /// Set by a node that forwards a request from a task's socket.
@@ -47,6 +48,8 @@ tokio::task_local! {
 struct Notes {
     /// As whom the request was admitted.
     principal: RefCell<Option<Principal>>,
+    /// The user of this machine who has sent the request without a token.
+    local_user: RefCell<Option<Arc<Actor>>>,
     /// Whether a server has the record, or a page's request to the API has one of its own.
     is_recorded: Cell<bool>,
 }
@@ -54,6 +57,10 @@ struct Notes {
 pub(crate) fn note_admission(principal: &Principal) {
     // The agent's own requests have no notes.
     let _ = NOTES.try_with(|notes| notes.principal.replace(Some(principal.clone())));
+}
+
+pub(crate) fn note_local_user(user: &Arc<Actor>) {
+    let _ = NOTES.try_with(|notes| notes.local_user.replace(Some(Arc::clone(user))));
 }
 
 /// Takes the headers of a response from another agent.

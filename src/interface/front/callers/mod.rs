@@ -1,10 +1,10 @@
-//! Tells the people and programs of this machine from its tasks. Tasks on the node's network reach loopback too, but must not get the
-//! rights that callers have there without a token.
+//! Finds out who is at the other end of a connection over loopback: a user of this machine, or a task on the node's network.
 //!
-//! The kernel knows the socket at the other end of a connection over loopback, and the cgroup in which it was created. That decides,
+//! The kernel knows the socket at that end, with its user and the cgroup in which it was created. The cgroup tells a task,
 //! whatever the task's user. Where it does not, the process that has the socket open decides. A connection whose owner is not found counts
 //! as a task's, unless the agent lacks root.
 
+mod accounts;
 mod cgroups;
 mod processes;
 
@@ -12,16 +12,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::http::Request;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use nix::unistd::{Uid, geteuid};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
+pub(crate) use self::accounts::{LocalCaller, local_caller};
 use self::cgroups::{Cgroups, Place};
-use pannier_api::{Caller, Guard, Remote, Stream};
+use pannier_api::{Caller, Guard, Stream};
 use pannier_network::TcpSocket;
 
 /// Limit of concurrent searches. Each occupies a thread.
@@ -44,20 +43,25 @@ impl Callers {
     /// Blocks.
     fn owner(&self, socket: TcpSocket, is_still_open: impl FnOnce() -> bool) -> Caller {
         let place = socket.cgroup.map_or(Place::Unknown, |id| self.cgroups.place(id));
-        match place {
-            Place::Task => Caller::Task,
-            Place::Outside if self.tasks_have_cgroups => Caller::Operator,
+        let is_task = match place {
+            Place::Task => true,
+            Place::Outside if self.tasks_have_cgroups => false,
             Place::Outside | Place::Unknown => {
-                processes::owner(socket.inode, &self.cgroups).unwrap_or_else(|| hidden_owner(geteuid(), is_still_open))
+                processes::is_held_by_task(socket.inode, &self.cgroups).unwrap_or_else(|| hidden_is_task(geteuid(), is_still_open))
             }
+        };
+        match socket.user {
+            _ if is_task => Caller::Task,
+            0 => Caller::Operator,
+            user => Caller::User(user),
         }
     }
 }
 
-/// The caller if no process was found with the socket. An agent without root cannot look into the processes of other users, nor into the
+/// Decides if no process was found with the socket. An agent without root cannot look into the processes of other users, nor into the
 /// `sshd` that forwards a port for its own user. Its tasks gain nothing by hiding like that: they can open `api.sock`.
-fn hidden_owner(agent: Uid, is_still_open: impl FnOnce() -> bool) -> Caller {
-    if !agent.is_root() && is_still_open() { Caller::Operator } else { Caller::Task }
+fn hidden_is_task(agent: Uid, is_still_open: impl FnOnce() -> bool) -> bool {
+    agent.is_root() || !is_still_open()
 }
 
 impl Guard for Callers {
@@ -94,25 +98,14 @@ pub fn is_loopback(address: SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
 }
 
-/// Whether the request comes from a task, or cannot be told from a task's.
-pub fn is_of_task(request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
-    let caller = request.extensions().get::<Remote>().map(|remote| remote.caller.clone());
-    async move {
-        match caller {
-            Some(caller) => caller.await == Caller::Task,
-            None => true,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_an_agent_without_root_trusts_an_open_connection_of_a_hidden_process() {
-        assert_eq!(hidden_owner(Uid::from_raw(1000), || true), Caller::Operator);
-        assert_eq!(hidden_owner(Uid::from_raw(1000), || false), Caller::Task);
-        assert_eq!(hidden_owner(Uid::from_raw(0), || true), Caller::Task);
+        assert!(!hidden_is_task(Uid::from_raw(1000), || true));
+        assert!(hidden_is_task(Uid::from_raw(1000), || false));
+        assert!(hidden_is_task(Uid::from_raw(0), || true));
     }
 }

@@ -7,7 +7,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use super::cgroups::Cgroups;
-use pannier_api::Caller;
 use pannier_network::TcpSocket;
 use pannier_runtime::shim::{ShimArgs, identity};
 
@@ -18,7 +17,7 @@ const MAX_DEPTH: usize = 1_000;
 static LAST_HOLDER: AtomicI32 = AtomicI32::new(0);
 
 /// `None` if no process that this one may look into has the socket. Blocks.
-pub(super) fn owner(inode: u32, cgroups: &Cgroups) -> Option<Caller> {
+pub(super) fn is_held_by_task(inode: u32, cgroups: &Cgroups) -> Option<bool> {
     let socket = format!("socket:[{inode}]");
     let has_socket = |pid: i32| {
         let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
@@ -31,12 +30,12 @@ pub(super) fn owner(inode: u32, cgroups: &Cgroups) -> Option<Caller> {
     // Most callers have called before, or have just started.
     let holders = [LAST_HOLDER.load(Ordering::Relaxed)].into_iter().chain(newest_first.flatten()).filter(|pid| has_socket(*pid));
     // A process that ends meanwhile shows neither its parent nor its cgroups.
-    let (pid, caller) = holders.map(|pid| (pid, caller(pid, cgroups))).find(|(pid, _)| has_socket(*pid))?;
+    let (pid, is_task) = holders.map(|pid| (pid, is_task(pid, cgroups))).find(|(pid, _)| has_socket(*pid))?;
     LAST_HOLDER.store(pid, Ordering::Relaxed);
-    Some(caller)
+    Some(is_task)
 }
 
-fn caller(pid: i32, cgroups: &Cgroups) -> Caller {
+fn is_task(pid: i32, cgroups: &Cgroups) -> bool {
     let own = std::process::id().cast_signed();
     let above_agent: BTreeSet<i32> = lineage(own).skip(1).collect();
     let line: Vec<i32> = lineage(pid).take_while(|pid| !above_agent.contains(pid)).collect();
@@ -45,7 +44,7 @@ fn caller(pid: i32, cgroups: &Cgroups) -> Caller {
     // A shim inherits the orphans of its task.
     let is_below_shim = line.len() == MAX_DEPTH || line.iter().any(|pid| is_shim(*pid));
     let is_in_group = cgroups.has_task(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/cgroup")).unwrap_or_default()));
-    if is_agent || is_below_shim || is_in_group { Caller::Task } else { Caller::Operator }
+    is_agent || is_below_shim || is_in_group
 }
 
 /// The process and its ancestors.
@@ -92,7 +91,7 @@ mod tests {
         let client = TcpStream::connect(to).unwrap();
         let socket = listed_socket(client.local_addr().unwrap(), to).unwrap();
         assert_eq!(u64::from(socket.inode), nix::sys::stat::fstat(&client).unwrap().st_ino);
-        assert_eq!(owner(socket.inode, &Cgroups::detect()), Some(Caller::Task));
-        assert_eq!(owner(0, &Cgroups::detect()), None);
+        assert_eq!(is_held_by_task(socket.inode, &Cgroups::detect()), Some(true));
+        assert_eq!(is_held_by_task(0, &Cgroups::detect()), None);
     }
 }

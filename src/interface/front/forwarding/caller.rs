@@ -4,6 +4,7 @@
 //! so nobody can send a caller through an earlier server. Earlier leaders ignore the value.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::http::{Extensions, HeaderMap, HeaderValue};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,8 @@ use super::wire::FORWARDED;
 use crate::authentication;
 use pannier_api::call::Source;
 use pannier_auth::{Loopback, Principal};
-use pannier_model::NodeId;
+use pannier_model::actor::{Actor, ActorKind};
+use pannier_model::{NodeId, Text};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -23,6 +25,12 @@ pub struct ForwardedCaller {
     /// The first server cannot reach the leader, so the receiver may forward the request once more.
     #[serde(default)]
     pub is_detour: bool,
+    /// Narrows [`Proof::LoopbackUser`]. It is no proof of its own, because leaders before 0.18 would refuse all requests of such users.
+    #[serde(default)]
+    is_other_user: bool,
+    /// The user of the first server's machine who has sent the request without a token.
+    #[serde(default)]
+    pub local_user: Option<Text>,
 }
 
 /// What the first server has found out. The names are part of the protocol between servers.
@@ -44,21 +52,29 @@ enum Proof {
 impl ForwardedCaller {
     /// The caller of a request that this server has admitted.
     pub fn of(extensions: &Extensions) -> Self {
-        let proof = match extensions.get::<Principal>().unwrap_or(&Principal::Anonymous) {
+        let principal = extensions.get::<Principal>().unwrap_or(&Principal::Anonymous);
+        let proof = match principal {
             Principal::Client(client) if client.is_anonymous => Proof::Anonymous,
             Principal::Token(_) | Principal::Client(_) | Principal::Workload(_) => Proof::Token,
-            // The servers of a cluster have neither of the last two.
-            Principal::Anonymous | Principal::Approved(_) | Principal::Loopback(Loopback::StandaloneUser) => Proof::Anonymous,
+            Principal::Anonymous => Proof::Anonymous,
+            // The servers of a cluster have none of these.
+            Principal::Approved(_) | Principal::Loopback(Loopback::StandaloneUser | Loopback::StandaloneOtherUser) => Proof::Anonymous,
             Principal::Loopback(Loopback::Monitoring) => Proof::LoopbackMonitoring,
             Principal::Loopback(Loopback::Unverified) => Proof::LoopbackUnverified,
-            Principal::Loopback(Loopback::User) => Proof::LoopbackUser,
+            Principal::Loopback(Loopback::User | Loopback::OtherUser) => Proof::LoopbackUser,
             Principal::Root => Proof::Root,
             Principal::Node(scope) => Proof::Node(scope.node),
             Principal::RootOfNode(scope) => Proof::RootOfNode(scope.node),
             Principal::Agent => Proof::Agent,
             Principal::Unrestricted => Proof::Unrestricted,
         };
-        Self { proof, source: extensions.get::<Source>().map(|source| source.0), is_detour: false }
+        Self {
+            proof,
+            source: extensions.get::<Source>().map(|source| source.0),
+            is_detour: false,
+            is_other_user: principal.is_other_user(),
+            local_user: extensions.get::<Arc<Actor>>().filter(|actor| actor.kind == ActorKind::Local).map(|actor| actor.name.clone()),
+        }
     }
 
     pub fn to_header(&self) -> Option<HeaderValue> {
@@ -70,7 +86,7 @@ impl ForwardedCaller {
         match headers.get(FORWARDED) {
             Some(value) if value != "1" => serde_json::from_slice(value.as_bytes()).ok(),
             // The other server has made the whole decision: the request is for a node, or that server is of an earlier release.
-            _ => Some(Self { proof: Proof::Agent, source: None, is_detour: false }),
+            _ => Some(Self { proof: Proof::Agent, source: None, is_detour: false, is_other_user: false, local_user: None }),
         }
     }
 
@@ -82,6 +98,7 @@ impl ForwardedCaller {
             Proof::Anonymous => Principal::Anonymous,
             Proof::LoopbackMonitoring => Principal::Loopback(Loopback::Monitoring),
             Proof::LoopbackUnverified => Principal::Loopback(Loopback::Unverified),
+            Proof::LoopbackUser if self.is_other_user => Principal::Loopback(Loopback::OtherUser),
             Proof::LoopbackUser => Principal::Loopback(Loopback::User),
             Proof::Root => Principal::Root,
             Proof::Node(node) => authentication::node(state, node, false),
@@ -113,7 +130,8 @@ mod tests {
             caller.principal(&state, Some("unknown"))
         };
         let root_of_node = authentication::node(&state, NodeId(u128::MAX), true);
-        for principal in [Principal::Anonymous, Principal::Loopback(Loopback::User), Principal::Root, root_of_node] {
+        let [user, other_user] = [Loopback::User, Loopback::OtherUser].map(Principal::Loopback);
+        for principal in [Principal::Anonymous, user, other_user, Principal::Root, root_of_node] {
             assert_eq!(forwarded(principal.clone()), Some(principal));
         }
         assert_eq!(forwarded(Principal::Token(Access::Manage)), None);

@@ -1,5 +1,5 @@
-//! Finds the viewer of the web interface. On this machine the pages are open to everybody, like the API, unless
-//! `acl { enabled = true }` is set. Tasks may only read. From other machines, users log in with a token or at an OIDC provider.
+//! Finds the viewer of the web interface. Whoever may use the API without a token needs no login. All others log in with a token or at
+//! an OIDC provider.
 
 mod attempts;
 mod audited;
@@ -20,10 +20,10 @@ use tower::ServiceExt as _;
 use self::attempts::Attempts;
 pub use self::logouts::serve_logout_record;
 use crate::access::AccessControl;
-use crate::protection::{Protection, is_from_loopback, is_local};
+use crate::protection::{ConnectionRights, Protection, is_from_loopback, is_local};
 use crate::{authentication, response};
 use pannier_api::CredentialRateLimit;
-use pannier_auth::Principal;
+use pannier_auth::{Loopback, Principal};
 use pannier_server::Server;
 use pannier_tls::seal::SealKey;
 use pannier_util::clock::Timestamp;
@@ -61,8 +61,10 @@ impl WebAccess {
         let protection = self.access.protection.of_request(&request);
         // Browsers do not send tokens in headers. Such a request has the same rights as for the API.
         let token = pannier_api::token_of(request.headers()).filter(|_| !protection.is_standalone()).map(str::to_owned);
-        let needs_no_login = protection.without_token(&request).filter(|_| token.is_none() && protection != Protection::TokensEverywhere);
-        if let Some(rights) = needs_no_login {
+        if token.is_none()
+            && protection != Protection::TokensEverywhere
+            && let Some(rights) = protection.without_token(&self.access.local_users, &request)
+        {
             if (protection.is_standalone() || is_from_loopback(&request))
                 && let Some(rejection) = self.access.browser_guard.rejection(&request)
             {
@@ -71,8 +73,16 @@ impl WebAccess {
             if !protection.is_standalone() && is_of_another_site(&request) {
                 return another_site();
             }
-            let principal = rights.principal(&request).await;
-            return self.show(request, Viewer::without_token(principal)).await;
+            let ConnectionRights { principal, caller } = rights.await;
+            if principal != Principal::Loopback(Loopback::Monitoring) {
+                return self.show(request, Viewer::without_token(principal)).await;
+            }
+            // A standalone agent has no tokens with which the caller could log in.
+            if protection.is_standalone()
+                && let Some(caller) = caller
+            {
+                return response::text(StatusCode::FORBIDDEN, protection.explain_refusal(&caller));
+            }
         }
         if let Some(viewer) = self.viewer(token, false).await {
             return self.show(request, viewer).await;

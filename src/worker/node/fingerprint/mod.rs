@@ -14,10 +14,11 @@ pub mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::config::NodeConfig;
 use super::node_meta;
-use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS};
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES};
 use pannier_model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
 use pannier_runtime::driver::TaskDriver;
 use pannier_util::clock::Timestamp;
@@ -58,6 +59,7 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
     if config.download_before_stop {
         facts.set(pannier_model::download::ATTRIBUTE, &true);
     }
+    add_local_access(&mut facts, config);
     if config.metered_link {
         facts.set(pannier_model::metered_link::ATTRIBUTE, &true);
     }
@@ -96,13 +98,15 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
     let mut facts = Facts::default();
     driver::add(&mut facts, config, drivers);
     storage::add_problem(&mut facts, config);
+    add_local_access(&mut facts, config);
     let mut fresh = node.clone();
     if network::has_address_arrived(node, config) {
         network::add(&mut facts, config);
         fresh.resources.networks = facts.resources.networks;
     }
     network::add_late_host_networks(&mut fresh.resources.networks, config);
-    fresh.attributes.retain(|name, _| !name.starts_with("driver.") && ![DISK_PROBLEM, KEPT_DISKS].contains(&&**name));
+    let renewed = [DISK_PROBLEM, KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES];
+    fresh.attributes.retain(|name, _| !name.starts_with("driver.") && !renewed.contains(&&**name));
     fresh.attributes.extend(facts.attributes);
     network::note_late_addresses(&mut fresh, config);
     network::refresh_public_ipv6(&mut fresh, config);
@@ -110,6 +114,12 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
     device::refresh(&mut fresh.resources.devices, config);
     fresh.meta = node_meta::effective(config);
     fresh
+}
+
+fn add_local_access(facts: &mut Facts, config: &NodeConfig) {
+    if config.is_open_to_local_users.load(Ordering::Relaxed) {
+        facts.set(OPEN_TO_LOCAL_USERS, &true);
+    }
 }
 
 /// A file's text, or `None` with a note in the log.

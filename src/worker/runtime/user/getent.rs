@@ -20,6 +20,11 @@ pub fn account(user: &str) -> io::Result<Option<Account>> {
     Ok(parse_account(&ask("passwd", user)?))
 }
 
+/// The number of the group with this name. `None`: there is no such group, or no `getent`.
+pub fn group_id(group: &str) -> io::Result<Option<u32>> {
+    Ok(ask("group", group)?.split(':').nth(2).and_then(|id| id.parse().ok()))
+}
+
 /// The supplementary groups of a user.
 pub fn groups(user: &str) -> io::Result<Vec<u32>> {
     Ok(parse_groups(&ask("initgroups", user)?, user))

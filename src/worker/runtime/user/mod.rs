@@ -5,7 +5,7 @@ mod getent;
 use std::ffi::CString;
 use std::path::PathBuf;
 
-use nix::unistd::{Gid, Uid, User, geteuid, getgrouplist};
+use nix::unistd::{Gid, Group, Uid, User, geteuid, getgrouplist};
 
 use super::driver::StartError;
 use super::shim::plan::Credentials;
@@ -71,6 +71,18 @@ pub fn resolve(user: &str) -> Result<Option<Credentials>, UserError> {
         return Err(UserError::NeedsRoot(user.to_owned()));
     }
     Ok(Some(credentials))
+}
+
+/// Whether the node's databases list the user in the group now. The groups that its running processes have do not matter.
+pub fn is_member(account: &Account, group: &str) -> Result<bool, UserError> {
+    let failed = |reason: String| UserError::LookUp { user: account.name.clone(), reason };
+    let id = match Group::from_name(group).map_err(|errno| failed(errno.desc().to_owned()))? {
+        Some(found) => Some(found.gid.as_raw()),
+        None if getent::has_remote_groups() => getent::group_id(group).map_err(|error| failed(error.to_string()))?,
+        None => None,
+    };
+    let Some(id) = id else { return Ok(false) };
+    Ok(groups(account)?.contains(&id))
 }
 
 fn groups(account: &Account) -> Result<Vec<u32>, UserError> {

@@ -49,7 +49,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
             }
             (parts)
         }
-        @if matches!(context.viewer.principal, Principal::Loopback(Loopback::StandaloneUser)) {
+        @if matches!(context.viewer.principal, Principal::Loopback(Loopback::StandaloneUser | Loopback::StandaloneOtherUser)) {
             p class="quiet" {
                 "This agent has no tokens, so only root may read and change values: " code { "sudo pannier var get PATH" } ". To do that here, "
                 a href="/ui/docs/access" { "enable access control" } " and log in."
@@ -61,7 +61,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
 
 /// Users on this machine may not read variables. They enter a token in the form.
 pub fn needs<'a>(context: &PageContext, capability: Capability, resource: Resource<'a>) -> (Capability, Resource<'a>) {
-    if matches!(context.viewer.principal, Principal::Loopback(Loopback::User)) {
+    if matches!(context.viewer.principal, Principal::Loopback(Loopback::User | Loopback::OtherUser)) {
         (Capability::OperatorWrite, Resource::Cluster)
     } else {
         (capability, resource)
