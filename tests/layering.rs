@@ -22,7 +22,8 @@ const SEPARATED: &[(&str, &[&str])] = &[
     // Handlers reach them through traits.
     ("api", &["server", "node", "raft"]),
     ("web", &["server", "node", "raft"]),
-    ("cli", &["api", "server", "node", "raft"]),
+    // A change of the state would compile the command line again.
+    ("cli", &["api", "server", "node", "raft", "state"]),
     ("client", &["state", "scheduler"]),
     ("wire", &["state", "scheduler"]),
 ];

@@ -8,6 +8,11 @@ pub fn quoted(word: &str) -> Cow<'_, str> {
     if !word.is_empty() && word.chars().all(is_plain) { Cow::Borrowed(word) } else { format!("'{}'", word.replace('\'', r"'\''")).into() }
 }
 
+/// The flag that selects a namespace, with a space before it. Empty for the default namespace.
+pub fn namespace_flag(namespace: &str) -> String {
+    if namespace == "default" { String::new() } else { format!(" -namespace {}", quoted(namespace)) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@ use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{Job, JobKey, NodeStatus, Volume};
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
+pub use pannier_util::shell::namespace_flag;
 use pannier_util::shell::quoted;
 
 /// A problem names the restores of at most this many volumes.
@@ -52,11 +53,6 @@ impl State {
         let has_twin = self.volumes_named(&volume.namespace, &volume.name).any(|other| other.id != volume.id && !other.is_deleted());
         if has_twin { volume.id.short() } else { quoted(&volume.name).into_owned() }
     }
-}
-
-/// With a space before it. Empty for the default namespace.
-pub fn namespace_flag(namespace: &str) -> String {
-    if namespace == "default" { String::new() } else { format!(" -namespace {}", quoted(namespace)) }
 }
 
 /// Such as `pannier job status web`.

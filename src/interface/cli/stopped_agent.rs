@@ -3,17 +3,19 @@
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::future::LocalBoxFuture;
 
 use pannier_installer::InstalledService;
+use pannier_model::pushed_image::PushedImage;
 use pannier_wire::ROOT_SOCKET;
 
 type Repair<'a, T> = LocalBoxFuture<'a, anyhow::Result<T>>;
 
-/// Each function takes the data directory. A returned path is the directory with the files that were replaced.
+/// Each repair takes the data directory. A returned path is the directory with the files that were replaced.
 #[derive(Clone, Copy)]
 pub struct Repairs {
     /// Returns the names of the removed servers.
@@ -21,7 +23,19 @@ pub struct Repairs {
     pub prepare_recovery: for<'a> fn(&'a Path, &'a StateBackup) -> Repair<'a, Option<PathBuf>>,
     pub reset_identity: for<'a> fn(&'a Path, &'a Invitation) -> Repair<'a, Option<PathBuf>>,
     pub keep_identity: fn(&Path) -> Repair<'_, ()>,
+    pub state_reader: StateReader,
 }
+
+/// Each function takes an encoded state. An error is the reason why it cannot be read.
+#[derive(Clone, Copy)]
+pub struct StateReader {
+    pub index: fn(&[u8]) -> Result<u64, String>,
+    pub contents: fn(&[u8]) -> Result<RowCounts, String>,
+    pub pushed_images_in_use: fn(&[u8]) -> anyhow::Result<Vec<Arc<PushedImage>>>,
+}
+
+/// The number of rows by the name of their kind.
+type RowCounts = Vec<(&'static str, usize)>;
 
 /// An encoded state, and the key that opens its variables.
 pub struct StateBackup {

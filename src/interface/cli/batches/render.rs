@@ -5,8 +5,7 @@ use std::cmp::Reverse;
 use crate::style::Style;
 use crate::table::{Cell, Pairs, Table, section};
 use crate::time;
-use pannier_state::explanation::namespace_flag;
-use pannier_util::shell::quoted;
+use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::run::Batch;
 
 /// Such as `pannier batch cancel batch-0a1b`.

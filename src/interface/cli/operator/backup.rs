@@ -15,6 +15,7 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::{print, show};
 use crate::progress::short;
+use crate::stopped_agent::StateReader;
 use crate::style::Style;
 use crate::time;
 use pannier_jobspec::json::types::ApiBackup;
@@ -37,7 +38,7 @@ pub enum BackupCommand {
 }
 
 impl BackupCommand {
-    pub async fn run(self) -> Outcome {
+    pub async fn run(self, reader: StateReader) -> Outcome {
         match self {
             Self::Enable(args) => args.run().await?,
             Self::Disable(args) => {
@@ -50,7 +51,7 @@ impl BackupCommand {
                 let status = session.client.backups("").await?;
                 show(args.json, &status, || details(&status, false, session.style))?;
             }
-            Self::Fetch(args) => args.run().await?,
+            Self::Fetch(args) => args.run(reader).await?,
         }
         Ok(Exit::Ok)
     }
@@ -189,13 +190,13 @@ pub struct FetchArgs {
 }
 
 impl FetchArgs {
-    async fn run(self) -> anyhow::Result<()> {
+    async fn run(self, reader: StateReader) -> anyhow::Result<()> {
         let repository = ClusterRepository::new(&self.target, self.bucket_region, &self.secrets)?;
         let Some(directory) = self.directory else {
             let listed = repository.execute(WorkerTask::List).await?.snapshots;
             return Ok(print(&table(&listed.iter().flatten().map(Backup::from).collect::<Vec<_>>(), false, Style::PLAIN))?);
         };
-        let (meta, state, _) = repository.fetch(self.backup.as_deref(), &directory).await?;
+        let (meta, state, _) = repository.fetch(self.backup.as_deref(), &directory, reader).await?;
         atomic_file::write(&directory.join(SNAPSHOT_FILE), &archive::pack(&meta, &state)?, Mode::Private, Durability::Synced)?;
         fs::remove_file(directory.join(STATE_FILE))?;
         let (id, time) = (short(&meta.id), time::at_text(Some(&meta.created)));
@@ -216,15 +217,19 @@ impl<'a> ClusterRepository<'a> {
     }
 
     /// Writes the files of a backup, by default the newest, to a new directory. Returns the state, and where its images are.
-    pub async fn fetch(self, backup: Option<&str>, directory: &Path) -> anyhow::Result<(ArchiveMeta, Vec<u8>, SavedImages)> {
+    pub async fn fetch(
+        self,
+        backup: Option<&str>,
+        directory: &Path,
+        reader: StateReader,
+    ) -> anyhow::Result<(ArchiveMeta, Vec<u8>, SavedImages)> {
         let access = RepositoryAccess { repository: IMAGES_REPOSITORY.into(), ..self.access.clone() };
         DirBuilder::new().mode(0o700).create(directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let task = WorkerTask::Restore { snapshot: backup.unwrap_or_default().into(), destination: directory.to_owned() };
         let fetched = self.execute(task).await.inspect_err(|_| drop(pannier_files::removal::remove_tree(directory)))?;
         let backup = fetched.snapshot.context("no backup was restored")?;
         let state = fs::read(directory.join(STATE_FILE)).context("the backup has no state")?;
-        let index = pannier_state::snapshot::index_of(&state)
-            .map_err(|reason| anyhow::anyhow!("the state in the backup cannot be read: {reason}"))?;
+        let index = (reader.index)(&state).map_err(|reason| anyhow::anyhow!("the state in the backup cannot be read: {reason}"))?;
         let meta = ArchiveMeta { id: backup.id.to_string(), index, created: backup.time.rfc3339(), ..ArchiveMeta::default() };
         Ok((meta, state, SavedImages { access, state_time: backup.time }))
     }

@@ -77,9 +77,9 @@ impl OperatorCommand {
             Self::Token(command) => command.run().await,
             Self::Root(command) => command.run().await,
             Self::Upgrade(args) => Box::pin(args.run()).await,
-            Self::Snapshot(command) => command.run().await,
+            Self::Snapshot(command) => command.run(repairs.state_reader).await,
             Self::Recover(args) => Box::pin(args.run(repairs)).await,
-            Self::Backup(command) => Box::pin(command.run()).await,
+            Self::Backup(command) => Box::pin(command.run(repairs.state_reader)).await,
         }
     }
 }

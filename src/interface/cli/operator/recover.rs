@@ -13,7 +13,7 @@ use crate::backups::repository::GivenSecrets;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::show;
-use crate::stopped_agent::{LocalAgent, Repairs, StateBackup};
+use crate::stopped_agent::{LocalAgent, Repairs, StateBackup, StateReader};
 use crate::style::printable;
 use crate::{stdin, time};
 use pannier_files::removal::remove_tree;
@@ -106,7 +106,7 @@ impl RecoverArgs {
         if nodes_of_working_cluster(data_dir).await.is_some_and(|nodes| nodes > 1) {
             bail!("this machine's cluster has a leader. To take it back to an earlier state, use `pannier operator snapshot restore`");
         }
-        let Fetched { created, backup, images } = self.fetch(source).await?;
+        let Fetched { created, backup, images } = self.fetch(source, repairs.state_reader).await?;
         if !self.yes && data_dir.join("server/raft").exists() {
             let question = format!("Replace this server's state with the backup of {}?", time::at_text(Some(&created)));
             if stdin::ask(&question).await? != Some(true) {
@@ -117,7 +117,7 @@ impl RecoverArgs {
         if !self.yes && data_dir.join("client/tls").exists() && stdin::ask(question).await? == Some(false) {
             bail!("nothing was changed");
         }
-        let mut missing = pannier_state::snapshot::decode(&backup.state).context("the state cannot be read")?.pushed_images_in_use();
+        let mut missing = (repairs.state_reader.pushed_images_in_use)(&backup.state).context("the state cannot be read")?;
         let prepare = async {
             let moved_to = (repairs.prepare_recovery)(data_dir, &backup).await?;
             if let Some(images) = &images {
@@ -130,7 +130,7 @@ impl RecoverArgs {
         Ok(Recovery { backup_time: Some(created), moved_to, agent_started, missing_images, ..Recovery::default() })
     }
 
-    async fn fetch(&self, source: &str) -> anyhow::Result<Fetched> {
+    async fn fetch(&self, source: &str, reader: StateReader) -> anyhow::Result<Fetched> {
         let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
         if self.seal_key.is_some() || Path::new(source).is_file() {
             let key = self.seal_key.as_ref().context("a snapshot file lacks the key of its variables: add -seal-key FILE")?;
@@ -139,7 +139,7 @@ impl RecoverArgs {
         }
         let directory = std::env::temp_dir().join(format!("pannier-recovery-{:032x}", random_u128()));
         let repository = ClusterRepository::new(source, self.bucket_region.clone(), &self.secrets)?;
-        let fetched = repository.fetch(self.backup.as_deref(), &directory).await;
+        let fetched = repository.fetch(self.backup.as_deref(), &directory, reader).await;
         let seal_key = read(&directory.join(SEAL_KEY_FILE));
         let _ = remove_tree(&directory);
         let (meta, state, images) = fetched?;

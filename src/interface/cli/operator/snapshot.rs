@@ -11,6 +11,7 @@ use crate::exit::{Exit, Outcome};
 use crate::nomad;
 use crate::output::{note, print, print_json, show};
 use crate::stdin;
+use crate::stopped_agent::StateReader;
 use crate::table::Table;
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_wire::archive::{self, ArchiveMeta};
@@ -24,11 +25,11 @@ pub enum SnapshotCommand {
 }
 
 impl SnapshotCommand {
-    pub async fn run(self) -> Outcome {
+    pub async fn run(self, reader: StateReader) -> Outcome {
         match self {
             Self::Save(args) => args.run().await,
             Self::Restore(args) => args.run().await,
-            Self::Inspect(args) => args.run(),
+            Self::Inspect(args) => args.run(reader),
         }
     }
 }
@@ -160,9 +161,9 @@ pub struct InspectArgs {
 }
 
 impl InspectArgs {
-    fn run(self) -> Outcome {
+    fn run(self, reader: StateReader) -> Outcome {
         let (meta, state, _) = read(&self.file)?;
-        let contents = match pannier_state::snapshot::contents(&state) {
+        let contents = match (reader.contents)(&state) {
             Ok(contents) => contents,
             Err(reason) => bail!("the state in {} cannot be read: {reason}", self.file.display()),
         };

@@ -11,8 +11,7 @@ use crate::style::printable;
 use pannier_jobspec::json::types::ApiBackup;
 use pannier_model::backup_policy::{BackupSecrets, volume_repository};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerTask};
-use pannier_state::explanation::namespace_flag;
-use pannier_util::shell::quoted;
+use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::backup::Backup;
 
 /// List the backups of a volume; without a volume, the last backup of each
