@@ -129,7 +129,6 @@ pub async fn serve_guarded(
             None => std::future::ready(Ok(Box::new(stream) as Box<dyn Stream>)).boxed(),
         };
         let serving = serve_connection(opening, router, admission.access, builder.clone(), graceful.watcher(), config.header_read_timeout);
-        let serving = Box::pin(serving);
         tasks.spawn(async move {
             let _admission = admission;
             if let Err(error) = serving.await {
@@ -144,23 +143,28 @@ pub async fn serve_guarded(
     tasks.shutdown().await;
 }
 
-async fn serve_connection(
+fn serve_connection(
     opening: BoxFuture<'static, io::Result<Box<dyn Stream>>>,
     router: axum::Router,
     access: Access,
     builder: auto::Builder<TokioExecutor>,
     watcher: Watcher,
     header_read_timeout: Duration,
-) -> io::Result<()> {
-    let stream = FirstRequest::new(opening.await?, header_read_timeout);
-    match access {
-        Access::Full => {
-            let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(router)).into_owned();
-            watcher.watch(connection).await.map_err(io::Error::other)
+) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(async move {
+        let stream = FirstRequest::new(opening.await?, header_read_timeout);
+        match access {
+            Access::Full => {
+                let connection =
+                    builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(router)).into_owned();
+                watcher.watch(connection).await.map_err(io::Error::other)
+            }
+            Access::Brief => limited_connection::serve(builder, stream, router, access).await,
+            Access::Refused => {
+                tokio::time::timeout(header_read_timeout, limited_connection::serve(builder, stream, router, access)).await?
+            }
         }
-        Access::Brief => limited_connection::serve(builder, stream, router, access).await,
-        Access::Refused => tokio::time::timeout(header_read_timeout, limited_connection::serve(builder, stream, router, access)).await?,
-    }
+    })
 }
 
 /// Serves one connection that is open already.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::alloc_dir::{self, AllocDir};
@@ -54,7 +54,16 @@ impl Node {
     ///
     /// # Errors
     /// The data directory cannot be used, or the journal is damaged or in use.
-    pub async fn start(
+    pub fn start(
+        config: NodeConfig,
+        link: Arc<dyn NodeLink>,
+        runtime: Arc<dyn Runtime>,
+        followed: Arc<FollowedData>,
+    ) -> BoxFuture<'static, Result<NodeHandle, NodeError>> {
+        Box::pin(Self::recover_and_follow(config, link, runtime, followed))
+    }
+
+    async fn recover_and_follow(
         config: NodeConfig,
         link: Arc<dyn NodeLink>,
         runtime: Arc<dyn Runtime>,

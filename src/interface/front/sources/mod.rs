@@ -33,6 +33,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use self::poller::Poller;
@@ -86,11 +87,13 @@ impl Failure {
 }
 
 /// Runs for as long as the server does. Without sources, it only waits.
-pub async fn keep_sources(forwarder: Arc<Forwarder>, server: Arc<Server>, protection: Protection, scratch: PathBuf) {
-    // An agent that was killed may have left checkouts.
-    pannier_files::removal::remove_tree(&scratch).or_log();
-    let context = Arc::new(Context { forwarder, server, protection, scratch });
-    while_leading::<Sources, _>(&context.server, &context).await;
+pub fn keep_sources(forwarder: Arc<Forwarder>, server: Arc<Server>, protection: Protection, scratch: PathBuf) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // An agent that was killed may have left checkouts.
+        pannier_files::removal::remove_tree(&scratch).or_log();
+        let context = Arc::new(Context { forwarder, server, protection, scratch });
+        while_leading::<Sources, _>(&context.server, &context).await;
+    })
 }
 
 struct Sources {

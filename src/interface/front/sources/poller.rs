@@ -279,7 +279,7 @@ impl Poller {
             }
             let write = Write::put(Source { status: status.clone(), ..Source::clone(&row) }).if_index(Some(row.modify_index));
             let mut index = None;
-            match server.execute(Command::from(write).into_operation(Responder::new(&mut index))).boxed().await {
+            match server.execute(Command::from(write).into_operation(Responder::new(&mut index))).await {
                 Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) => {}
                 outcome => return outcome,
             }
