@@ -255,7 +255,7 @@ fn assert_scheduled_project_is_kept(commit: &str) -> Option<TestAgent> {
     }
     let mut agent = assert_project_is_kept(commit, &[("data/row", "site_data")]);
     let jobs = agent.get("/v1/jobs?prefix=site");
-    assert!(jobs.as_array().unwrap().iter().any(|job| job["Periodic"] == true && job["Stop"] == false), "{jobs}");
+    assert!(jobs.as_array().expect("a list").iter().any(|job| job["Periodic"] == true && job["Stop"] == false), "{jobs}");
     use_operator_token(&mut agent);
     assert_variables(&Release::at(commit), &agent);
     Some(agent)
