@@ -112,7 +112,8 @@ impl Context<'_> {
 
     /// Whether an evaluation waits for the time to reschedule the allocation. One from an earlier disconnect waits for another time.
     fn has_reschedule_timer(&self, allocation: &Allocation) -> bool {
-        allocation.history.follow_up_eval.and_then(|timer| self.waiting.get(&timer)) == Some(&EvalTrigger::AllocFailure)
+        let trigger = allocation.history.follow_up_eval.and_then(|timer| self.waiting.get(&timer));
+        trigger.is_some_and(|trigger| *trigger != EvalTrigger::MaxDisconnectTimeout)
     }
 
     /// Whether the allocation keeps its place on a node that went away before it reported a start.
