@@ -222,6 +222,11 @@ fn assert_data_with_volumes_opens(commit: &str, further_responses: &[(&str, &str
 
     let mut other = Release::at(LEVEL_1).unpack(SERVER);
     other.launch();
+    // A snapshot lacks the records of old runs, so the manual advises this copy.
+    let files = agent.data_dir().join("server/files");
+    if files.exists() {
+        must(Command::new("cp").arg("-r").arg(files).arg(other.data_dir().join("server")));
+    }
     release.restore(&other);
     release.assert_responses(&other, &responses);
 }
