@@ -5,8 +5,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tracing::{info, warn};
 
@@ -14,11 +14,13 @@ use super::config::AgentConfig;
 use pannier_api::handles::RestrictError;
 use pannier_front::LocalUsers;
 use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::sync::lock;
 
 const RESTRICTED: &str = "local-users-restricted";
 
 pub struct LocalAccess {
-    data_dir: PathBuf,
+    /// A machine that is server and node gets two requests at once, which would write the same temporary file.
+    data_dir: Mutex<PathBuf>,
     users: LocalUsers,
     /// The configuration admits everybody, whatever the data directory says.
     is_unprotected: bool,
@@ -33,10 +35,10 @@ impl LocalAccess {
         if config.dev {
             warn!("this is a dev agent: every user of this machine controls it, and can run programs as the agent's user");
         } else if is_open {
-            warn!("every user of this machine can control jobs without a token; `sudo pannier acl restrict-local` ends that");
+            warn!("every user of this machine can use the agent without a token; `sudo pannier acl restrict-local` ends that");
         }
         let users = LocalUsers { are_trusted: config.dev, is_open: Arc::new(AtomicBool::new(is_open)) };
-        Self { data_dir: data_dir.to_owned(), users, is_unprotected }
+        Self { data_dir: Mutex::new(data_dir.to_owned()), users, is_unprotected }
     }
 
     pub fn users(&self) -> LocalUsers {
@@ -51,7 +53,7 @@ impl LocalAccess {
         if self.is_unprotected {
             return Err(RestrictError::AccessControlIsOff);
         }
-        store_restriction(&self.data_dir)?;
+        store_restriction(&lock(&self.data_dir))?;
         if self.users.is_open.swap(false, Ordering::Relaxed) {
             info!("only root, the agent's user and the group `pannier` act without a token from now on");
         }

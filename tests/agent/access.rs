@@ -117,7 +117,6 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/node/pools", "PUT DELETE /v1/node/pool/{name}", "DELETE /v1/evaluations", "PUT /v1/namespace",
         "PUT DELETE /v1/namespace/{name}", "PUT /v1/client/images/pull", "PUT /v1/client/images/import", "PUT /v1/client/images/prune",
         "PUT /v1/client/metadata", "GET PUT /v1/client/gc", "GET PUT /v1/client/allocation/{id}/gc", "PUT /v1/agent/servers",
-        "PUT /v1/agent/restrict-local",
         "PUT /v1/agent/join", "GET /v1/agent/monitor", "DELETE /v1/operator/raft/peer", "PUT /v1/operator/raft/transfer-leadership",
         "PUT /v1/agent/force-leave", "GET /v1/operator/join-tokens", "DELETE /v1/operator/join-token/{id}",
         "GET /v1/acl/tokens", "DELETE /v1/acl/token/{id}",
@@ -128,7 +127,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/quota", "PUT DELETE /v1/quota/{name}",
     ]),
     (Credentials, &[
-        "PUT /v1/operator/backup/run", "PUT DELETE /v1/node/{id}/site",
+        "PUT /v1/operator/backup/run", "PUT DELETE /v1/node/{id}/site", "PUT /v1/agent/restrict-local",
         "PUT /v1/operator/join-tokens", "PUT /v1/acl/token", "PUT /v1/acl/token/{id}", "PUT /v1/operator/ca/rotate",
         "PUT DELETE /v1/acl/policy/{name}", "PUT /v1/acl/role", "PUT DELETE /v1/acl/role/{id}",
         "PUT /v1/operator/token/rotate", "GET PUT /v1/operator/snapshot", "PUT /v1/operator/snapshot/plan", "GET /v1/audit",

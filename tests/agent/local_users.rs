@@ -7,8 +7,8 @@ use nix::unistd::{Uid, setfsuid};
 use pannier_api::routes;
 use pannier_auth::Capability;
 use pannier_kit::containers::{can_run, write_image};
-use pannier_kit::namespace::{enter_own_mounts, enter_own_network, in_thread};
 use pannier_kit::must;
+use pannier_kit::namespace::{enter_own_mounts, enter_own_network, in_thread};
 use pannier_kit::{TestAgent, free_port};
 use serde_json::{Value, json};
 
@@ -131,7 +131,7 @@ fn a_new_installation_admits_only_the_group() {
         assert_eq!(status, 200, "{text}");
         assert_eq!(status_for_ada(&agent, "GET", "/ui/jobs"), 200);
         assert!(agent.cli_ok(&["job", "history", "own"]).contains("local \"ada\""));
-        let audit = agent.cli_ok(&["audit", "list", "-caller", "ada"]);
+        let audit = agent.cli_ok(&["audit", "-caller", "ada"]);
         for result in ["denied", "ok"] {
             assert!(audit.lines().any(|line| line.contains("local \"ada\"") && line.contains(result)), "{audit}");
         }
@@ -153,6 +153,7 @@ fn only_the_group_bootstraps() {
     machine.set_members("ada");
     assert_eq!(status_for_ada(&agent, "GET", "/v1/jobs"), 403, "with access control, members need a token, too");
     assert_eq!(status_for_ada(&agent, "PUT", "/v1/acl/bootstrap"), 200);
+    assert_eq!(agent.cli_ok(&["audit", "-caller", "ada"]).matches("/v1/acl/bootstrap").count(), 2);
 }
 
 #[test]
@@ -192,7 +193,7 @@ fn an_upgraded_installation_gives_nobody_root_and_one_command_restricts_it() {
         assert!(status == 403 && text.contains(&format!("{place} can act as root")), "{place}: {status} {text}");
     }
     assert_eq!(as_ada(&agent, "PUT", "/v1/client/images/import", &json!({"Path": "/root/image.tar"})).0, 403);
-    for path in ["/v1/operator/snapshot", "/v1/source/own"] {
+    for path in ["/v1/operator/snapshot", "/v1/source/own", "/v1/agent/restrict-local"] {
         assert_eq!(status_for_ada(&agent, "PUT", path), 403, "{path}");
     }
 
@@ -233,9 +234,12 @@ fn an_upgraded_node_gives_nobody_root_and_is_restricted_from_a_server() {
     let mut raw = job("raw", |group| as_process(group, "raw_exec", ""));
     raw["Job"]["Datacenters"] = json!(["edge"]);
     server.put("/v1/jobs", &raw);
+    let mut plain = job("plain", |group| as_process(group, "exec", ""));
+    plain["Job"]["Datacenters"] = json!(["edge"]);
+    server.put("/v1/jobs", &plain);
     assert_eq!(exec_status(&server, &node, "raw"), 200, "the token allows it");
     node.token.clear();
-    assert_eq!(exec_status(&server, &node, "raw"), 403);
+    assert_eq!(["raw", "plain"].map(|id| exec_status(&server, &node, id)), [403, 200]);
     assert_eq!(status_for_ada(&node, "GET", "/v1/client/stats"), 200);
     assert!(has_alert(&server));
 

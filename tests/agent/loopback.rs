@@ -118,13 +118,13 @@ fn pages_and_consul_are_limited(agent: &TestAgent) {
     std::io::Write::write_all(&mut consul, request.as_bytes()).expect("sent");
     assert!(std::io::read_to_string(consul).expect("a response").starts_with("HTTP/1.1 200"));
     let script = format!(
-        "ask 127.0.0.1 {0} GET /ui/jobs A:a
-         wget -qO- --post-data proof={proof} http://127.0.0.1:{0}/ui/do/collect-garbage 2>&1 | grep -c '403 Forbidden'
+        "wget -qO- http://127.0.0.1:{0}/ui/jobs 2>&1 | grep -c '403 Forbidden\\|action=./ui/login'
+         wget -qO- --post-data proof={proof} http://127.0.0.1:{0}/ui/do/collect-garbage 2>&1 | grep -c '401 Unauthorized\\|403 Forbidden'
          ask 127.0.0.1 8500 GET /v1/catalog/services A:a
          ask 127.0.0.1 8500 PUT /v1/agent/service/deregister/a A:a",
         agent.port
     );
-    assert_eq!(output(agent, "pages", TASKS[0], &script), ["403", "1", "200", "403"]);
+    assert_eq!(output(agent, "pages", TASKS[0], &script), ["1", "1", "200", "403"]);
     let (status, _) = agent.try_request("POST", "/ui/do/collect-garbage", &format!("proof={proof}")).expect("the agent answers");
     assert_eq!(status, 303, "the operator may send the same form");
 }

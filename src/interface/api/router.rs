@@ -106,11 +106,14 @@ async fn run(context: ApiContext, request: Request) -> HandlerResult {
     if !target.allows(&principal) {
         return Err(target.denial());
     }
-    target.check_owner(&principal, context.server.store(), async { context.server.read_barrier(false).await }).await?;
+    let agent = context.agent.description();
+    // An agent without a server has no rows. Its handlers check the commands of other users against the node's own tasks.
+    if agent.server_enabled || !principal.is_other_user() {
+        target.check_owner(&principal, context.server.store(), async { context.server.read_barrier(false).await }).await?;
+    }
     let parameters = found.variables.iter().map(|text| percent::decode(text, false)).collect::<Result<_, _>>()?;
     let query = Query::parse(request.uri().query())?;
-    let region = context.agent.description().region;
-    if query.get("region").is_some_and(|asked| asked != region) {
+    if query.get("region").is_some_and(|asked| asked != agent.region) {
         return Err(ApiError::internal("No path to region"));
     }
     let odd = parameter_names::unknown(route, &query);

@@ -20,7 +20,7 @@ use pannier_util::settings::HiddenText;
 ///
 /// Copies the program to /usr/local/bin, and creates a service for systemd or OpenRC, a configuration in /etc/pannier.d, and completion for
 /// shells. If it is installed already, only differences are changed, and tasks keep running. If the agent does not start, all changes are
-/// undone. The user who runs it with sudo joins the group `pannier`, whose members need no token on this machine, and can become root.
+/// undone. The user who runs it with sudo joins the group `pannier`, whose members need no token on a server, and can become root.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:

@@ -147,8 +147,8 @@ fn way_out_of_denial(has_token: bool) -> &'static str {
 fn way_out(message: &str) -> &'static str {
     match KnownError::of(message) {
         Some(KnownError::PermissionDenied) => {
-            "; `pannier acl token self` shows whether your token is valid, and what it allows. The operator's token (in \
-             server/operator-token on the server that founded the cluster) goes into NOMAD_TOKEN or -token, or run this as root on a server"
+            "; run this with sudo on a server, or put a token into NOMAD_TOKEN or -token. A cluster has the operator's token in \
+             server/operator-token on its first server. `pannier acl token self` shows what a token allows"
         }
         Some(KnownError::NoPathToNode) => {
             "; the node's agent does not run, or does not reach the servers: `pannier node status` lists the nodes"

@@ -195,12 +195,12 @@ impl AccessControl {
             self.check_browser(request)?;
         }
         // The route is public, because it exists where the operator needs a token, too. Its handler refuses all others.
-        if target.is_bootstrap()
-            && is_local(request)
-            && self.check_browser(request).is_ok()
-            && self.local_users.is_of_operator(request).await
-        {
-            return Ok(Principal::Loopback(Loopback::User));
+        if target.is_bootstrap() && is_local(request) && self.check_browser(request).is_ok() {
+            let caller = self.local_users.identify(request).await;
+            note_user(&caller, request);
+            if matches!(caller, LocalCaller::Operator(_)) {
+                return Ok(Principal::Loopback(Loopback::User));
+            }
         }
         let holder = token.principal();
         if target.allows(&holder) {
@@ -211,9 +211,8 @@ impl AccessControl {
         let mut denial = if !is_standalone && is_local(request) { Denial::ForbiddenLocally } else { Denial::Forbidden };
         if !is_limit && let Some(rights) = protection.without_token(&self.local_users, request) {
             let ConnectionRights { principal, caller } = rights.await;
-            if let Some(user) = caller.as_ref().and_then(LocalCaller::actor) {
-                audit::note_local_user(&user);
-                request.extensions_mut().insert(user);
+            if let Some(caller) = &caller {
+                note_user(caller, request);
             }
             // The token may allow what amounts to root, and only the servers know that.
             let prefers_token = matches!(token, Token::Unchecked) && principal.is_other_user();
@@ -375,6 +374,14 @@ impl Token {
             Self::Missing | Self::Invalid | Self::Unchecked => Principal::Anonymous,
         }
     }
+}
+
+/// Names the user in the audit log, and in what the request stores.
+fn note_user(caller: &LocalCaller, request: &mut Request<Body>) {
+    let Some(name) = caller.name() else { return };
+    let user = Arc::new(Actor::local_user(name.clone()));
+    audit::note_local_user(&user);
+    request.extensions_mut().insert(user);
 }
 
 fn is_for_servers(target: &Target) -> bool {

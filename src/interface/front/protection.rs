@@ -41,8 +41,11 @@ pub struct LocalUsers {
 impl LocalUsers {
     /// Whether the request comes from root, the agent's user or a member of the group `pannier`, outside of tasks.
     pub fn is_of_operator(&self, request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
-        let caller = local_caller(request, self.are_trusted);
-        async move { matches!(caller.await, LocalCaller::Operator(_)) }
+        self.identify(request).map(|caller| matches!(caller, LocalCaller::Operator(_)))
+    }
+
+    pub(crate) fn identify(&self, request: &Request<Body>) -> impl Future<Output = LocalCaller> + Send + use<> {
+        local_caller(request, self.are_trusted)
     }
 
     fn admits_all(&self) -> bool {
@@ -82,7 +85,8 @@ impl Protection {
             Self::Standalone { limits_tasks: true } | Self::Tokens | Self::TokensEverywhere => {}
         }
         let is_open = users.admits_all();
-        let rights = local_caller(request, users.are_trusted)
+        let rights = users
+            .identify(request)
             .map(move |caller| ConnectionRights { principal: Principal::Loopback(self.rights_of(&caller, is_open)), caller: Some(caller) });
         Some(rights.boxed())
     }
@@ -110,7 +114,7 @@ impl Protection {
         let token = if self.is_standalone() {
             "send a token, which needs `acl { enabled = true }` in the agent's configuration"
         } else {
-            "send a token as NOMAD_TOKEN; `sudo pannier acl token create` makes one"
+            "send a token as NOMAD_TOKEN; `pannier docs access` says how to get one"
         };
         match caller.name() {
             Some(name) => format!(

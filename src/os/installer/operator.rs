@@ -20,7 +20,9 @@ pub fn describe(user: &str) -> String {
 /// Adds the user, and returns a line for the summary. A failure does not undo the installation.
 pub fn admit(user: &str) -> String {
     match add_to_group(user) {
-        Ok(()) => format!("The user {user} is now in the group {OPERATOR_GROUP}, whose members need no token here, and can become root."),
+        Ok(()) => format!(
+            "The user {user} is now in the group {OPERATOR_GROUP}, whose members use this agent without a token, and can become root."
+        ),
         Err(error) => format!("The user {user} needs sudo for pannier until it is in the group {OPERATOR_GROUP}: {error}"),
     }
 }

@@ -86,3 +86,20 @@ fn a_source_follows_the_rights_of_its_owner() {
         assert_eq!(server.get(&format!("/v1/source/{name}"))["Owner"]["Kind"], owner);
     }
 }
+
+#[test]
+fn a_source_of_an_unknown_local_user_gives_nobody_root() {
+    // Without access control, the agent records no user, as versions before 0.18 did not.
+    let mut server = TestAgent::start_persistent(&format!("{AGENT}acl {{\n  enabled = false\n}}\n"));
+    let repository = Repository::create();
+    let host = repository.serve_http();
+    repository.commit("Add web", &[("web.nomad.hcl", &job("web", "1"))]);
+    assert_eq!(states(&put_source(&server, "shop", json!({"URL": host.url}))), "web synced");
+
+    server.interrupt();
+    fs::write(server.dir.path().join("agent.hcl"), AGENT).unwrap();
+    server.launch();
+    repository.commit("Release 2", &[("web.nomad.hcl", &job("web", "2"))]);
+    assert_failure(&sync(&server, "shop"), "plan", "can act as root");
+    assert_eq!(states(&put_source(&server, "shop", json!({"URL": host.url}))), "web synced");
+}

@@ -154,9 +154,9 @@ pub(super) fn add_open_machines(found: &mut Conditions, state: &State) {
         0 => first.name.to_string(),
         more => format!("{} and {more} more", first.name),
     };
-    let title = format!("Every user of {machines} can control jobs without a token");
+    let title = format!("Every user of {machines} can use its agent without a token");
     let cause =
-        "any account can stop jobs and read their secrets; add the users of your scripts to the group `pannier`, and shut out the others";
+        "any account can stop tasks and read their secrets; add the users of your scripts to the group `pannier`, and shut out the others";
     let commands = ["sudo pannier acl restrict-local".to_owned()];
     found.add(condition(ConditionKind::OpenToLocalUsers, Subject::Cluster, "", &title, cause, &commands));
 }

@@ -21,8 +21,8 @@ pub fn refuse(principal: &Principal, reason: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     let message = format!(
-        "{PERMISSION_DENIED}: this needs root, a member of the group `{OPERATOR_GROUP}` or a token, because {reason}; see `pannier docs \
-         security`"
+        "{PERMISSION_DENIED}: {reason}. Use sudo or a token, or join the group `{OPERATOR_GROUP}` with `sudo groupadd -f {OPERATOR_GROUP} && \
+         sudo gpasswd -a $USER {OPERATOR_GROUP}`; see `pannier docs security`"
     );
     Err(ApiError::new(StatusCode::FORBIDDEN, message))
 }
@@ -32,8 +32,12 @@ pub fn require_for_job(principal: &Principal, state: &State, job: &Job, current:
         return Ok(());
     }
     let mut uses = operator_paths::remaining_uses(job, current).into_iter();
-    let place = uses.find(|found| reaches_into_node(&found.privilege)).map(|found| found.place);
-    match place.or_else(|| job.groups.iter().find_map(|group| way_to_root(state, job, group).or_else(|| loaded_archive(group)))) {
+    if let Some(found) = uses.find(|found| reaches_into_node(&found.privilege)) {
+        let hint =
+            if found.privilege == Privilege::HostPaths { ", unless its paths are in the task's directory, as `local/x` is" } else { "" };
+        return refuse(principal, &format!("job.{} can act as root on its node{hint}", found.place));
+    }
+    match job.groups.iter().find_map(|group| way_to_root(state, job, group).or_else(|| loaded_archive(group))) {
         Some(place) => refuse(principal, &format!("job.{place} can act as root on its node")),
         None => Ok(()),
     }

@@ -16,7 +16,7 @@ const PARALLEL_REQUESTS: usize = 32;
 ///
 /// A machine that was installed before version 0.18 lets all its users control jobs without a token. After this command, only root, the
 /// agent's user and the members of the group `pannier` may, as on a new installation. Tasks need their identity or a token, too. No agent
-/// restarts. `pannier audit list -caller local` shows who has acted without a token.
+/// restarts. Run it on a server. `pannier audit -caller local` shows who has made changes without a token.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:
@@ -52,13 +52,13 @@ impl RestrictLocalArgs {
                 is_complete = false;
             }
         }
-        ensure!(is_complete, "these agents are not restricted: run the command again when they are up and have version 0.18 or later");
+        ensure!(is_complete, "these agents are not restricted; an agent must be up, and have version 0.18 or later");
         print("On all machines, only root, the agent's user and the group `pannier` act without a token.")?;
         Ok(Exit::Ok)
     }
 }
 
-/// The servers come last, because the caller may lose its own access with them.
+/// A machine that is node and server is listed twice.
 async fn agents(client: &Client) -> Result<Vec<Agent>, ClientError> {
     let nodes = client.list_nodes("").await?.into_iter();
     let nodes = nodes.map(|node| Agent { parameter: "node_id", id: node.id, name: format!("node {}", node.name) });

@@ -149,6 +149,7 @@ fn access_control(config: &Value) -> Judgement {
     const WAY_OUT: &str = "set `acl { enabled = true }` in /etc/pannier.d on each agent, and run `systemctl restart pannier`";
     match (config["ACL"]["Enabled"].as_bool(), config["ACL"]["EnabledForOtherMachines"].as_bool()) {
         (Some(true), _) => (Verdict::Fine, "this agent requires a token from other machines and from local users".to_owned()),
+        _ if config["DevMode"] == true => (Verdict::Limited, "a dev agent admits every user of its machine".to_owned()),
         (_, Some(true)) => match config["ACL"]["OpenToLocalUsers"].as_bool() {
             Some(false) => (Verdict::Fine, "only root, this agent's user and the group `pannier` act without a token".to_owned()),
             Some(true) => (Verdict::Limited, format!("{OPEN}; `sudo pannier acl restrict-local` ends that")),

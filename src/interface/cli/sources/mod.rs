@@ -177,7 +177,7 @@ impl WriteArgs {
             }
         }
         settings.apply_to(&mut request.settings)?;
-        // Over loopback, root counts as any other user, and its source could not read variables.
+        // Over loopback, root counts as a member of the group `pannier`, and its source could not read variables.
         let root = if is_for_root { Box::pin(session.client.of_root()).await } else { None };
         let source = match root.as_ref().unwrap_or(&session.client).put_source(&args.name, &request).await {
             // The socket of a node allows no writes.

@@ -1,7 +1,5 @@
 //! Looks up the user of a connection. That is done for each request, so a change of the group takes effect at once.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::http::Request;
 use nix::unistd::geteuid;
@@ -9,7 +7,6 @@ use tokio::sync::Semaphore;
 
 use pannier_api::{Caller, Remote};
 use pannier_model::Text;
-use pannier_model::actor::Actor;
 use pannier_runtime::user;
 use pannier_util::operator_group::OPERATOR_GROUP;
 
@@ -32,11 +29,6 @@ impl LocalCaller {
             Self::Operator(name) | Self::OtherUser(name) => Some(name),
             Self::Task => None,
         }
-    }
-
-    /// The user, for the audit log and the versions of jobs.
-    pub(crate) fn actor(&self) -> Option<Arc<Actor>> {
-        Some(Arc::new(Actor::local_user(self.name()?.clone())))
     }
 }
 

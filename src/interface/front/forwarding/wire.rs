@@ -1,5 +1,6 @@
 //! Forwards API requests between agents: converts the bodies of the two HTTP stacks, and marks forwarded requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body as ApiBody;
@@ -13,6 +14,7 @@ use crate::response::text;
 use pannier_api::call::Source;
 use pannier_api::{NO_LEADER, Target};
 use pannier_auth::Principal;
+use pannier_model::actor::Actor;
 use pannier_rpc::{Channel, RpcError};
 use pannier_util::go_duration;
 use pannier_util::query_string;
@@ -41,6 +43,8 @@ pub struct BufferedRequest {
     pub body: Bytes,
     pub principal: Principal,
     pub source: Option<Source>,
+    /// The local user who has sent the request.
+    actor: Option<Arc<Actor>>,
 }
 
 impl BufferedRequest {
@@ -52,7 +56,9 @@ impl BufferedRequest {
         let body = axum::body::to_bytes(body, limit).await.map_err(too_large)?;
         id_header::add_if_missing(&mut head.headers);
         let principal = head.extensions.remove().unwrap_or_default();
-        Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body, principal, source: head.extensions.remove() })
+        let source = head.extensions.remove();
+        let actor = head.extensions.remove();
+        Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body, principal, source, actor })
     }
 
     pub fn id(&self) -> u128 {
@@ -67,6 +73,9 @@ impl BufferedRequest {
         request.extensions_mut().insert(self.principal.clone());
         if let Some(source) = self.source {
             request.extensions_mut().insert(source);
+        }
+        if let Some(actor) = &self.actor {
+            request.extensions_mut().insert(Arc::clone(actor));
         }
         request
     }

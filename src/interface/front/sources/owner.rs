@@ -37,6 +37,9 @@ pub(super) fn principal(context: &Context, source: &Source) -> Result<Principal,
             .ok_or_else(|| refusal(source, "the token of the source's owner was deleted or has expired"))?,
         (SourceOwner::Root, _) => Principal::Root,
         (SourceOwner::WithoutToken, Protection::Development | Protection::Off) => Principal::Unrestricted,
+        (SourceOwner::WithoutToken, Protection::Standalone { limits_tasks: true } | Protection::Tokens) if is_of_unknown_user(source) => {
+            return Ok(Principal::Loopback(Loopback::OtherUser));
+        }
         (SourceOwner::WithoutToken, Protection::Standalone { .. }) => Principal::Loopback(Loopback::StandaloneUser),
         (SourceOwner::WithoutToken, Protection::Tokens) => Principal::Loopback(Loopback::User),
         (SourceOwner::WithoutToken, Protection::TokensEverywhere) => {
@@ -47,6 +50,11 @@ pub(super) fn principal(context: &Context, source: &Source) -> Result<Principal,
         return Err(refusal(source, &format!("the source's owner no longer has source-write in the namespace {}", source.namespace)));
     }
     Ok(principal)
+}
+
+/// Versions before 0.18 let every user of a server's machine create a source, and did not record which one.
+fn is_of_unknown_user(source: &Source) -> bool {
+    source.creator.as_ref().is_none_or(|creator| creator.name.is_empty())
 }
 
 /// Only secrets that the owner may read are sent to the host that the owner has chosen.
