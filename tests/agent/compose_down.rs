@@ -13,7 +13,7 @@ fn service(image: &str, volumes: &[&str]) -> Value {
 }
 
 fn write(project: &Project, file: &str, services: &Value) {
-    let volumes = json!({"rows": {}, "history": {}, "reports": {}});
+    let volumes = json!({"rows": {}, "history": {}, "reports": {}, "shared": {}});
     project.write(file, &json!({"name": "shop", "services": services, "volumes": volumes}).to_string());
 }
 
@@ -41,37 +41,35 @@ fn down_spares_the_services_and_volumes_that_its_files_and_profiles_lack() {
     }
     let project = Project::new();
     let image = project.registry.push("app:1", &json!({}));
-    let mut graphs = service(&image, &["history:/history"]);
+    let mut graphs = service(&image, &["history:/history", "shared:/shared:ro"]);
     graphs["profiles"] = json!(["monitoring"]);
-    let mut db = service(&image, &["rows:/rows"]);
-    db["environment"] = json!({"PASSWORD": "${PASSWORD}"});
-    project.write(".env", "PASSWORD=secret-of-db\n");
+    let db = service(&image, &["rows:/rows", "shared:/shared"]);
     write(&project, "compose.yaml", &json!({"db": db, "graphs": graphs}));
-    write(&project, "checks.yaml", &json!({"checks": service(&image, &["reports:/reports", "rows:/rows:ro", "/scratch"])}));
+    write(&project, "checks.yaml", &json!({"checks": service(&image, &["reports:/reports", "/scratch"])}));
     write(&project, "tools.yaml", &json!({"tool": service(&image, &[])}));
     let [checks, tools] = ["checks.yaml", "tools.yaml"].map(|name| project.path(name).display().to_string());
     project.ok(&["--profile", "monitoring", "up", "-d"]);
-    project.ok(&["-f", &checks, "up", "-d"]);
-    assert_eq!(volumes(&project).len(), 4);
+    project.ok(&["-f", &checks, "up", "-d", "--switch-volumes"]);
+    assert_eq!(volumes(&project).len(), 5);
 
     let mut down = Command::new(program());
     down.args(["compose", "down", "-v", "--yes"]).env("NOMAD_ADDR", project.agent.address());
     let output = down.env("COMPOSE_PROJECT_NAME", "shop").env("COMPOSE_FILE", &checks).output().expect("the CLI runs");
     assert!(output.status.success(), "{output:?}");
     assert_eq!(running(&project), ["db", "graphs"]);
-    assert_eq!(volumes(&project), ["shop_history", "shop_rows"]);
+    assert_eq!(volumes(&project), ["shop_history", "shop_rows", "shop_shared"]);
 
     project.ok(&["-f", &tools, "down", "-v", "--yes", "--remove-orphans"]);
     assert_eq!(running(&project), [""; 0]);
     project.ok(&["-f", &tools, "down", "-v", "--yes", "--remove-orphans"]);
-    assert_eq!(volumes(&project), ["shop_history", "shop_rows"]);
+    assert_eq!(volumes(&project), ["shop_history", "shop_rows", "shop_shared"]);
 
     project.ok(&["--profile", "monitoring", "up", "-d"]);
     project.ok(&["down"]);
     assert_eq!(running(&project), ["graphs"]);
     project.ok(&["down", "-v", "--yes", "--remove-orphans"]);
     assert_eq!(running(&project), ["graphs"]);
-    assert_eq!(volumes(&project), ["shop_history"]);
+    assert_eq!(volumes(&project), ["shop_history", "shop_shared"]);
 
     project.agent.cli_ok(&["compose", "-p", "shop", "down"]);
     project.ok(&["-f", &tools, "down", "-v", "--yes"]);

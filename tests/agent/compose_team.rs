@@ -111,7 +111,7 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     let blog = json!({"name": "blog", "services": {"guest": guest}, "networks": {"shop_default": {"external": true}}});
     project.write("blog.yaml", &blog.to_string());
     project.agent.cli_ok(&["compose", "-f", &project.path("blog.yaml").display().to_string(), "up", "-d"]);
-    let down = project.run(&["down", "-v", "--yes"]);
+    let down = project.run(&["down", "-v", "--yes", "--remove-orphans"]);
     assert!(down.status.success() && String::from_utf8_lossy(&down.stderr).contains("blog-run-guest is in the network shop_default"));
     project.agent.cli_ok(&["compose", "-p", "blog", "down"]);
     assert_eq!(project.agent.get("/v1/jobs"), json!([]));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::{Container, ContainerState, Deployed, JobAction, JobWrite, Writes};
 use pannier_model::actor::Actor;
+use pannier_model::project_release::ServiceChange;
 use pannier_model::{Job, JobKey, JobType, Text, namespace};
 
 /// Its text says for whom a release waits, and how to end the wait.
@@ -44,7 +45,9 @@ impl Writes {
             JobAction::Revert(_) | JobAction::Stop => true,
             JobAction::Retry => false,
         };
-        self.releases.last().is_some_and(|release| release.create_index == 0) && self.jobs.iter().any(is_change)
+        let Some(release) = self.releases.last().filter(|release| release.create_index == 0) else { return false };
+        // A removed job may be stopped by a later write.
+        self.jobs.iter().any(is_change) || release.changes.values().any(|change| *change == ServiceChange::Removed)
     }
 }
 

@@ -132,11 +132,9 @@ impl DownArgs {
             }
             return volumes.delete(&client).await.map(|()| Exit::Ok);
         }
-        // The stopped services of other files still need their variables, and the record of their migrations.
-        let has_others = project.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups")).any(|group| {
-            let is_step = group["RunOnce"] == true;
-            !is_step && !self.is_chosen(name_of(group), file)
-        });
+        // A project that is down may have the services of other files. They need their variables, and the record of their migrations.
+        let mut groups = project.jobs.iter().filter(|job| job.periodic.is_none()).flat_map(|job| items(job.json(), "TaskGroups"));
+        let has_others = chosen.is_empty() && groups.any(|group| group["RunOnce"] != true && !self.is_chosen(name_of(group), file));
         let purges = self.volumes && !has_others;
         let has_schedules = project.job(&name).is_some() && project.jobs.iter().any(|job| job.periodic.is_some());
         let keeps_schedules = has_schedules && !purges && has_releases(&client, &name).await?;
