@@ -24,6 +24,7 @@ Exit codes:
   1  some are not; run the command again when they are up
 
 Examples:
+  pannier acl restrict-local -token MANAGEMENT_TOKEN
   sudo pannier acl restrict-local")]
 pub struct RestrictLocalArgs {
     #[command(flatten)]
