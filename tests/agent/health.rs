@@ -13,6 +13,33 @@ use serde_json::{Value, json};
 
 const HOST: &str = "shop.test";
 
+const CANARY_JOB: &str = r#"
+job "shop" {
+  group "app" {
+    update {
+      canary            = 1
+      auto_promote      = true
+      min_healthy_time  = "1s"
+      healthy_deadline  = "DEADLINE"
+      progress_deadline = "0s"
+    }
+    reschedule {
+      attempts  = 0
+      unlimited = false
+    }
+    task "app" {
+      driver      = "docker"
+      kill_signal = "SIGKILL"
+      config {
+        image        = "IMAGE"
+        network_mode = "host"
+        args         = ["sleep", "600"]
+      }
+    }
+  }
+}
+"#;
+
 const PROJECT: &str = r#"
 name: shop
 services:
@@ -117,6 +144,35 @@ fn the_check_of_an_image_counts_once_it_has_passed_also_for_the_next_agent() {
     agent.kill_agent();
     agent.launch();
     wait_for(&agent, "(unhealthy)");
+}
+
+#[test]
+fn a_release_keeps_the_old_container_while_the_proven_check_of_its_image_fails() {
+    if !can_run(&["busybox", "docker-registry", "nft", "skopeo"]) {
+        return;
+    }
+    enter_own_network();
+    let registry = Registry::start();
+    let image = |name: &str, test: &str| {
+        registry.push(name, &json!({"Healthcheck": {"Test": ["CMD-SHELL", test], "Interval": 200_000_000, "Retries": 1}}))
+    };
+    let agent = TestAgent::start_persistent(&configuration("enabled = false"));
+    let file = agent.dir.path().join("shop.hcl");
+    let deploy = |image: String, deadline: &str| {
+        let job = CANARY_JOB.replace("IMAGE", &image).replace("DEADLINE", deadline);
+        fs::write(&file, job).expect("the file");
+        agent.cli(&["job", "run", file.to_str().expect("UTF-8")])
+    };
+    let first = deploy(image("box:1", "exit 0"), "5m");
+    assert!(first.status.success(), "{first:?}");
+    agent.wait("the report of the check", || agent.allocations("shop")[0].to_string().contains("is passing"));
+    let old = agent.allocations("shop")[0]["ID"].clone();
+
+    let second = deploy(image("box:2", "exit 1"), "10s");
+    assert!(!second.status.success(), "{second:?}");
+    let instances = agent.allocations("shop");
+    assert_eq!(instances.len(), 2, "{second:?}");
+    assert!(instances.iter().any(|instance| instance["ID"] == old && instance["DesiredStatus"] == "run"), "{instances:?}");
 }
 
 #[test]

@@ -187,6 +187,7 @@ pub fn allocation(job: &Job, index: u32, node: NodeId) -> Allocation {
             create_time: Timestamp(0),
             inputs: None,
             digests: Default::default(),
+            proven_checks: Vec::new(),
         }),
         node_id: node,
         node_name: "".into(),
@@ -226,6 +227,7 @@ pub fn placing(job: &Job, node: NodeId, first: u32, count: u32, id_seed: u128) -
             canary: false,
             metrics: Arc::default(),
             digests: Default::default(),
+            proven_checks: Vec::new(),
             runs: vec![plan::Run {
                 node,
                 first_index: first,

@@ -377,6 +377,7 @@ impl Command {
             | Self::SetNodeEligibility { .. }
             | Self::UpsertEvaluations { .. }
             | Self::ApplyPlan { .. }
+            | Self::ApplyPlanAt { .. }
             | Self::CollectGarbage { .. }
             | Self::UpdateAllocations { .. } => true,
             Self::SetNodeDrain { drain, .. } => drain.as_ref().is_none_or(|drain| drain.meta.is_empty()),

@@ -99,6 +99,10 @@ impl State {
             .find(|evaluation| evaluation.status == EvalStatus::Pending && evaluation.wait_until.is_none())
             .map(|evaluation| evaluation.create_time);
         let mut specifications = BTreeSet::new();
+        // An instance that moves serves until its successor is healthy.
+        let is_serving = |row: &Allocation| !row.is_terminal() && matches!(self.instance(job, row, now), Instance::Runs);
+        let moving = rows.iter().filter(|row| row.history.next.is_some() && is_serving(row));
+        let mut served_by_predecessor: BTreeSet<_> = moving.map(|row| instance_of(row)).collect();
         // An instance that waits for its replacement counts below, as one without a place.
         let current = rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row));
         let (silent, others): (Vec<_>, Vec<_>) = current.partition(|row| self.is_unreplaced(row));
@@ -115,6 +119,7 @@ impl State {
             match self.instance(job, row, now) {
                 Instance::Runs if runs_once(row) => starting += 1,
                 Instance::Runs => {
+                    served_by_predecessor.remove(&instance_of(row));
                     condition.running += 1;
                     condition.canaries += u32::from(row.is_canary());
                 }
@@ -134,6 +139,7 @@ impl State {
                 }
             }
         }
+        condition.running += served_by_predecessor.len() as u32;
         let mut wanted = 0;
         let blocked = self.evaluations_of_job(&job.key).filter(|evaluation| evaluation.status == EvalStatus::Blocked);
         let blocked = blocked.max_by_key(|evaluation| evaluation.create_index);

@@ -58,6 +58,7 @@ impl CommonRows {
             create_time: Timestamp(0),
             inputs: None,
             digests: Default::default(),
+            proven_checks: Vec::new(),
         };
         Self { by_value: HashMap::new(), by_address: HashMap::new(), previous: (std::ptr::null(), 0), none }
     }

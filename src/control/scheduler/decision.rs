@@ -9,6 +9,7 @@ use super::budget::Obstacle;
 use super::deployment;
 use super::downloads;
 use super::feasibility::{GroupProfile, misplaced};
+use super::inherited_checks;
 use super::inherited_images;
 use super::late_nodes::{self, HaltedUpdate};
 use super::lost_addresses::unreachable_allocations;
@@ -166,6 +167,7 @@ impl Scheduler {
         let order = if self.is_forecast { moves.order().without_waits() } else { moves.order() };
         taken.extend(&order.followers);
         displaced.extend(&order.followers);
+        displaced.extend(order.returning.keys());
         let stages = staged.as_ref().map(|step| &step.turns);
         let versions = &Versions::of(view, &job, &allocations, stages, &self.nodes_with_holds, now);
         decision.is_postponed = versions.is_postponed;
@@ -215,6 +217,7 @@ impl Scheduler {
             changes.explain_migrations(&readdressed, StopReason::AddressChanged);
             changes.prefer_same_node(&readdressed);
             order.postpone_starts(group, &mut changes);
+            order.send_back(&mut changes);
             reconciled.push(Reconciled { group, profile, changes });
         }
         volumes::displace_own_writers(&context, &mut reconciled);
@@ -263,8 +266,10 @@ impl Scheduler {
         decision.plan_recheck(&context, &allocations);
         decision.queue_withheld(withheld);
         decision.keep_unreplaced(silent, &unsteady);
+        decision.mark_unconfirmed_stops(view, &allocations);
         volumes::note_left_volumes(view, &job, &allocations, &mut decision.placements);
         inherited_images::pass_on(&job, &allocations, &mut comparison, &mut decision.placements);
+        inherited_checks::pass_on(view, &job, &allocations, &mut decision.placements);
         node_reverts::restore_images(&job, versions, &allocations, &mut decision);
         decision
     }
@@ -391,6 +396,7 @@ fn stop_everything(view: &dyn StateView, key: &JobKey, job: Option<&Job>, alloca
     for allocation in allocations.iter().filter(|allocation| stopped.contains(&allocation.id)) {
         decision.change_counts.entry(allocation.group.clone()).or_default().stop += 1;
     }
+    decision.mark_unconfirmed_stops(view, allocations);
     decision
 }
 

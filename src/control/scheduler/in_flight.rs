@@ -154,6 +154,7 @@ fn common_of(placement: &Placement, count: u32) -> Common {
         create_time: Default::default(),
         inputs: None,
         digests: Default::default(),
+        proven_checks: Vec::new(),
     }
 }
 

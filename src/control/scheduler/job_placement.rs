@@ -105,6 +105,7 @@ impl Scheduler {
                     volumes: None,
                     same_node: same_node.as_deref(),
                     unsteady: Some(&unsteady.nodes).filter(|nodes| replaces_silent && !nodes.is_empty()),
+                    needs_free_disk: false,
                     allowed: allowed.as_ref(),
                     neighbours: &self.neighbours,
                     stopping,

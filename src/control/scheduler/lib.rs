@@ -27,6 +27,7 @@ mod fair_order;
 mod feasibility;
 mod group_placement;
 mod in_flight;
+mod inherited_checks;
 mod inherited_images;
 mod job_placement;
 mod late_nodes;

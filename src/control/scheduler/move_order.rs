@@ -2,6 +2,7 @@
 //!
 //! A working instance that has to move goes on while it is needed: until its successor is healthy, if its group starts first, and until
 //! the dependents that move with it have ended. The deadline of a drain ends both waits. The new node keeps the order of the starts.
+//! After a move was cancelled, a successor that fails goes back to the node of the old instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use pannier_model::standby::{SwitchCause, TakeoverKind};
 use pannier_model::verdict::Verdict;
 use pannier_model::volume::VolumeOperation;
 use pannier_model::workflow::order::{Leaving, due_to_stop};
-use pannier_model::{AllocId, Allocation, Job, JobType, StopReason, TaskGroup, Text, Volume};
+use pannier_model::{AllocId, Allocation, Job, JobType, NodeId, StopReason, TaskGroup, Text, Volume};
 use pannier_util::clock::Timestamp;
 
 /// Why an instance that has to move goes on.
@@ -41,6 +42,8 @@ pub struct MoveOrder {
     reasons: BTreeMap<AllocId, Stay>,
     /// The instances that have their successors already. They no longer count for their groups.
     pub succeeded: BTreeSet<AllocId>,
+    /// The failing successors of cancelled moves, each with the node to which it goes back.
+    pub returning: BTreeMap<AllocId, NodeId>,
     /// For those of `succeeded` that are no longer needed.
     stops: Vec<StopOrder>,
     /// The instances that go on if this decision places their successors.
@@ -89,7 +92,11 @@ impl Moves<'_> {
                 }
             } else if let Some(successor) = newest.get(&(&old.group, old.index)).filter(|new| new.create_index > old.create_index) {
                 order.succeeded.insert(old.id);
-                let is_unproved = matches!(judge.health_after_move(successor, group).verdict, Verdict::Starting | Verdict::Failed(_));
+                let verdict = judge.health_after_move(successor, group).verdict;
+                if may_stay && !is_planned && matches!(verdict, Verdict::Failed(_)) && self.can_take_back(old, successor) {
+                    order.returning.insert(successor.id, old.node_id);
+                }
+                let is_unproved = matches!(verdict, Verdict::Starting | Verdict::Failed(_));
                 let is_needed = is_unproved || needed.contains(&old.id);
                 if may_stay && is_needed && !awaits_predecessor(successor) {
                     order.keep(old.id, if is_unproved { Stay::Successor(successor.id) } else { Stay::Dependents });
@@ -114,6 +121,12 @@ impl Moves<'_> {
     /// A user's `alloc stop` marks an instance in the same way, and must not wait.
     fn is_drained_or_rebalanced(&self, instance: &Allocation) -> bool {
         self.view.node(instance.node_id).is_some_and(|node| node.drain.is_some()) || self.view.planned_node(instance.id).is_some()
+    }
+
+    /// A successor goes back only once, because it is then on the old node.
+    fn can_take_back(&self, old: &Allocation, successor: &Allocation) -> bool {
+        let is_open = self.view.node(old.node_id).is_some_and(|node| node.is_placeable());
+        is_open && successor.node_id != old.node_id && !successor.is_terminal()
     }
 
     fn has_time(&self, instance: &Allocation) -> bool {
@@ -207,11 +220,30 @@ impl MoveOrder {
         }
     }
 
+    /// Places the replacements of `returning` beside the old instances. On any other node, the same could happen again and again.
+    pub fn send_back(&self, changes: &mut GroupChanges) {
+        if self.returning.is_empty() {
+            return;
+        }
+        for place in &mut changes.places {
+            if let Some(node) = place.previous.as_ref().and_then(|successor| self.returning.get(&successor.id)) {
+                place.only_on = Some(*node);
+            }
+        }
+    }
+
     /// Completes a decision after its placements. An instance stops first after all if nodes or quota have no room for both, because its
     /// drain would never end.
     pub fn conclude(&self, job: &Job, quota: &mut Budget<'_>, decision: &mut Decision) {
         decision.stops.extend_from_slice(&self.stops);
         decision.continues_moves = !self.staying.is_empty();
+        // A successor stays if the old node has no room, because the old instance only goes on while it has one.
+        for successor in self.returning.keys() {
+            let mut runs = decision.placements.iter().flat_map(|placement| &placement.runs);
+            if !runs.any(|run| run.previous == Some(*successor)) {
+                decision.stops.retain(|stop| stop.alloc != *successor);
+            }
+        }
         for old in &self.starting_first {
             let Some(group) = job.group(&old.group) else { continue };
             let mut runs = decision.placements.iter().flat_map(|placement| &placement.runs);

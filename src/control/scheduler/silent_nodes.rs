@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use crate::decision::Decision;
 use crate::packing::Fleet;
-use crate::reconcile::WaitingAllocation;
+use crate::reconcile::{StopOrder, WaitingAllocation};
 use crate::view::StateView;
 use pannier_model::node::NodeEventKind;
-use pannier_model::{AllocClientStatus, AllocId, Allocation, Node, NodeId};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Node, NodeId, NodeStatus, StopReason};
 use pannier_util::clock::Timestamp;
 
 /// When a link is back, its nodes register within this time. It is longer than their longest pause between two attempts.
@@ -63,5 +63,24 @@ impl Decision {
         // No change of the state marks that time, so it would not wake the blocked evaluation.
         let retry = unsteady.until.filter(|_| !self.failed.is_empty());
         self.next_set = self.next_set.into_iter().chain(retry).min();
+    }
+
+    /// Gives the status `unknown` to each stopped allocation whose node is disconnected. That may last for as long as `lost_after`.
+    pub fn mark_unconfirmed_stops(&mut self, view: &dyn StateView, allocations: &[Arc<Allocation>]) {
+        let needs_mark = |row: &Allocation| {
+            matches!(row.client_status, AllocClientStatus::Pending | AllocClientStatus::Running)
+                && view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Disconnected)
+        };
+        for stop in self.stops.iter_mut().filter(|stop| stop.client_status.is_none()) {
+            if view.allocation(stop.alloc).is_some_and(|row| needs_mark(&row)) {
+                stop.client_status = Some(AllocClientStatus::Unknown);
+            }
+        }
+        for row in allocations.iter().filter(|row| row.is_server_terminal() && needs_mark(row)) {
+            let Some(reason) = StopReason::of(row) else { continue };
+            if self.stops.iter().all(|stop| stop.alloc != row.id) {
+                self.stops.push(StopOrder { alloc: row.id, reason, client_status: Some(AllocClientStatus::Unknown) });
+            }
+        }
     }
 }

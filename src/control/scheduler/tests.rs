@@ -5,6 +5,8 @@ mod cases;
 mod devices;
 mod events;
 mod explained;
+mod full_disks;
+mod inherited_checks;
 mod lost_addresses;
 mod move_order;
 mod nearby;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::compact::{BoxedDefault, StaticDefault, ThinVec};
-use crate::endpoint::Endpoints;
+use crate::endpoint::{Endpoints, ServiceStatus};
+use crate::event_kind::{HEALTH_CHECK_CODE, IGNORED_DETAIL};
 use crate::plan::PlacementMetrics;
 use crate::policy::ReschedulePolicy;
 use crate::workflow::Variables;
@@ -71,6 +72,16 @@ pub struct Common {
     /// The images that earlier instances of the group have run, by task. They are preferred to what the tags stand for now.
     #[serde(default)]
     pub digests: Vec<(Text, Text)>,
+    /// The tasks in which the image's `HEALTHCHECK` has passed before, with the same command. There it counts from the start.
+    #[serde(default)]
+    pub proven_checks: Vec<Text>,
+}
+
+impl Common {
+    /// Whether the `HEALTHCHECK` of a task's image has passed here or in an earlier instance, and so suits the task's command.
+    pub fn has_proven_check(&self, task: &Text, state: &TaskState) -> bool {
+        self.proven_checks.contains(task) || state.has_health_check_counted()
+    }
 }
 
 impl Deref for Allocation {
@@ -384,6 +395,13 @@ impl TaskState {
     /// The events from the task's last start on; all of them if that start is no longer kept.
     pub fn events_of_run(&self) -> &[TaskEvent] {
         &self.events[self.events.iter().rposition(|event| *event.kind == *crate::event_kind::STARTED).unwrap_or(0)..]
+    }
+
+    /// Whether the events show that the container's health check has passed, or that its failure was not ignored.
+    fn has_health_check_counted(&self) -> bool {
+        let has = |event: &TaskEvent, key: &str, value: &str| event.details.get(key).is_some_and(|other| **other == *value);
+        let mut changes = self.events.iter().filter(|event| has(event, "check", HEALTH_CHECK_CODE));
+        changes.any(|event| has(event, "status", ServiceStatus::Passing.name()) || !event.details.contains_key(IGNORED_DETAIL))
     }
 
     /// Whether the task has ended and waits for a restart by a user, while its allocation goes on.

@@ -56,6 +56,9 @@ pub const DISK_LOST_MESSAGE: &str = "Starting without the data";
 /// A detail of [`CHECK`]: the check does not count for the health of its instance.
 pub const IGNORED_DETAIL: &str = "ignored";
 
+/// The detail `check` of a [`CHECK`] that is about the health check of a container.
+pub const HEALTH_CHECK_CODE: &str = "healthcheck";
+
 /// A detail of [`STOPPED`]: a user has stopped the task.
 pub const REQUESTED_DETAIL: &str = "requested";
 

@@ -122,6 +122,11 @@ impl Node {
         self.status == NodeStatus::Ready && self.eligibility == Eligibility::Eligible && self.drain.is_none()
     }
 
+    /// Whether its disk is nearly full. It is then the last choice for new instances and volumes.
+    pub fn is_short_of_disk(&self) -> bool {
+        self.attributes.contains_key(DISK_PROBLEM)
+    }
+
     /// Whether it came with the state of a lost cluster, and has neither joined nor gone down since. No other ready node has a reason for
     /// its status.
     pub fn is_awaited(&self) -> bool {

@@ -85,6 +85,9 @@ pub struct Placement {
     /// See [`Common::digests`](crate::allocation::Common::digests).
     #[serde(default)]
     pub digests: Vec<(Text, Text)>,
+    /// See [`Common::proven_checks`](crate::allocation::Common::proven_checks).
+    #[serde(default)]
+    pub proven_checks: Vec<Text>,
 }
 
 /// A job can only preempt allocations of jobs whose priority is lower by at least this much.

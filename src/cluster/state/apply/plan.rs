@@ -161,6 +161,7 @@ impl Transaction<'_> {
                 create_time: plan.created_at,
                 inputs: self.state.inputs_of(&placement.job, &placement.group),
                 digests: placement.digests.clone(),
+                proven_checks: placement.proven_checks.clone(),
             });
             let has_volumes = |job: &&Job| job.group(&placement.group).is_some_and(|group| self.has_managed_volumes(job, group));
             let with_volumes = specification.as_deref().filter(has_volumes);

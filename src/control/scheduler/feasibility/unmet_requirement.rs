@@ -32,6 +32,8 @@ pub enum UnmetRequirement {
     /// The node is suspect, or has only just returned.
     SteadyHeartbeats,
     EndOfHold,
+    /// The node's disk is nearly full, and other nodes may have room.
+    FreeDisk,
     /// The node has not enough left of an amount, a port or devices.
     Exhausted(Dimension),
     NoDynamicPort,
@@ -56,6 +58,7 @@ impl fmt::Display for UnmetRequirement {
             Self::HostVolume(name) => write!(f, "host volume {name}"),
             Self::WritableVolume(name) => write!(f, "host volume {name} for writing"),
             Self::SteadyHeartbeats => f.write_str("steady heartbeats, to replace an instance that may still run"),
+            Self::FreeDisk => f.write_str("a disk that is not nearly full"),
             Self::EndOfHold => f.write_str("the end of its hold, to get this version"),
             Self::Exhausted(dimension) => dimension.fmt(f),
             Self::NoDynamicPort => f.write_str("network: no free dynamic port"),

@@ -77,6 +77,8 @@ pub struct GroupRequest<'a> {
     pub same_node: Option<&'a SameNode>,
     /// The nodes to avoid, if the group replaces instances of a silent node.
     pub unsteady: Option<&'a BTreeSet<NodeId>>,
+    /// Whether the nodes with a nearly full disk are left out. [`place_part`] sets it for its first attempt.
+    pub needs_free_disk: bool,
     /// Set if holds keep this version from some nodes.
     pub allowed: Option<&'a AllowedNodes>,
     /// Where the instances of other jobs are.
@@ -100,6 +102,9 @@ impl GroupRequest<'_> {
         if self.allowed.is_some_and(|nodes| !nodes.contains(fleet.node(ord).id)) {
             return Some(UnmetRequirement::EndOfHold);
         }
+        if self.needs_free_disk && fleet.short_of_disk().contains(&ord) {
+            return Some(UnmetRequirement::FreeDisk);
+        }
         let is_unsteady = self.unsteady.is_some_and(|nodes| nodes.contains(&fleet.node(ord).id));
         self.same_node.and_then(|rule| rule.unmet(fleet, ord)).or(is_unsteady.then_some(UnmetRequirement::SteadyHeartbeats))
     }
@@ -110,6 +115,7 @@ impl GroupRequest<'_> {
             || self.volumes.is_some()
             || self.same_node.is_some()
             || self.unsteady.is_some()
+            || self.needs_free_disk
             || self.allowed.is_some()
     }
 
@@ -194,10 +200,15 @@ fn place_part(
     if instances.is_empty() || admission::refuse_all(fleet, request, &instances, budget) {
         return GroupOutcome::default();
     }
-    if let Some(nodes) = shortlist::shortlist(fleet, request, &instances, metrics::SHOWN_SCORES) {
+    // The first attempt leaves out the nodes with a nearly full disk, and may look only at a few others.
+    let needs_free_disk = avoids_full_disks(fleet, request.group, &instances);
+    let first = GroupRequest { needs_free_disk, ..*request };
+    let nodes = shortlist::shortlist(fleet, request, &instances, metrics::SHOWN_SCORES);
+    if needs_free_disk || nodes.is_some() {
         let (start, before, untouched) = (fleet.checkpoint(), live.len(), budget.clone());
-        let outcome = place_among(fleet, request, instances.clone(), capacity, live, None, budget, Some(&nodes));
-        if outcome.queued == 0 {
+        let outcome = place_among(fleet, &first, instances.clone(), capacity, live, None, budget, nodes.as_deref());
+        let waits_for_stops = nodes.is_none() && outcome.queued as usize <= outcome.vacated;
+        if outcome.queued == 0 || waits_for_stops {
             return outcome;
         }
         // The instances may find a place on other nodes or by preemption. If not, every node has to report its reason.
@@ -206,6 +217,20 @@ fn place_part(
         *budget = untouched;
     }
     place_among(fleet, request, instances, capacity, live, preemptor, budget, None)
+}
+
+/// Whether there are nodes with a nearly full disk, and none of them has an instance's data or was chosen for it.
+fn avoids_full_disks(fleet: &Fleet, group: &TaskGroup, instances: &[Instance]) -> bool {
+    if fleet.short_of_disk().is_empty() {
+        return false;
+    }
+    let has_mounts = !group.volumes.is_empty() || group.tasks.iter().any(|task| !task.node_mounts().is_empty());
+    let has_data = has_mounts || group.ephemeral_disk.sticky;
+    let node_of = |instance: &Instance| {
+        let home = if has_data { instance.previous.as_ref().map(|previous| previous.node_id) } else { None };
+        fleet.ord(instance.only_on.or(instance.planned).or(home)?)
+    };
+    !instances.iter().filter_map(node_of).any(|ord| fleet.short_of_disk().contains(&ord))
 }
 
 /// Places the instances on `nodes`, or anywhere if it is `None`.

@@ -118,6 +118,7 @@ impl<'a> RunBuilder<'a> {
             metrics: if pushes { pushing(&runs) } else { own_metrics.unwrap_or_else(|| Arc::clone(&metrics)) },
             runs,
             digests: Default::default(),
+            proven_checks: Vec::new(),
         };
         parts.into_iter().map(placement).collect()
     }

@@ -259,6 +259,7 @@ impl Analysis<'_> {
             UnmetRequirement::ManagedVolume(_)
             | UnmetRequirement::SameNode(_)
             | UnmetRequirement::SteadyHeartbeats
+            | UnmetRequirement::FreeDisk
             | UnmetRequirement::EndOfHold => return None,
             UnmetRequirement::Nearby(text) => match self.required_neighbour(text) {
                 Some(check) => {

@@ -28,7 +28,9 @@ pub fn shortlist(fleet: &mut Fleet, request: &GroupRequest<'_>, instances: &[Ins
         return None;
     }
     let allowed = |class: u32| *request.profile.class_verdict(class) == Verdict::Feasible;
-    Some(fleet.shortlist(requested, &devices, number.max(shown), &allowed))
+    // The nodes with a nearly full disk may be among the best, and are left out later.
+    let length = number.max(shown) + fleet.short_of_disk().len();
+    Some(fleet.shortlist(requested, &devices, length, &allowed))
 }
 
 /// Whether nodes of one class differ for the group only in their free resources.

@@ -221,6 +221,7 @@ impl<'a> Layout<'a> {
             volumes: None,
             same_node: None,
             unsteady: None,
+            needs_free_disk: false,
             allowed: None,
             neighbours,
             stopping: &[],
@@ -235,7 +236,7 @@ impl<'a> Layout<'a> {
         for (slot, place) in all.into_iter().enumerate() {
             if place.ord == own.at {
                 here = Some(place);
-            } else if packer.obstacle(slot).is_none() {
+            } else if packer.obstacle(slot).is_none() && !packer.fleet().short_of_disk().contains(&place.ord) {
                 places.push(place);
             }
         }

@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use super::{MoveCheck, plan_rebalance};
 use crate::testing::{FakeState, allocation, constraint, job, node, port, volume};
+use pannier_model::node::DISK_PROBLEM;
 use pannier_model::rebalance::{Gain, Pin, Rebalance, Skip};
 use pannier_model::{
     Affinity, AllocClientStatus, AllocId, AssignedPort, ConfigValue, Eligibility, Job, JobType, MegaHertz, NodeId, Operand, Spread,
@@ -45,6 +46,17 @@ fn a_new_node_gets_its_share_with_the_fewest_moves() {
     let mut state = FakeState::new(2);
     ["a", "b", "c", "d", "e"].iter().for_each(|id| put(&mut state, id, &[1], |_| ()));
     assert_eq!((run(&mut state, false).moves[0].gain, counts(&state)), (Gain::Load, vec![3, 2]));
+}
+
+#[test]
+fn nothing_moves_to_a_nearly_full_disk() {
+    let mut state = FakeState::new(3);
+    state.edit_node(2, |node| {
+        node.attributes.insert(DISK_PROBLEM.into(), "the disk is nearly full".into());
+    });
+    put(&mut state, "web", &[1, 1, 1, 1], |_| ());
+    run(&mut state, false);
+    assert_eq!(counts(&state), [2, 0, 2]);
 }
 
 #[test]

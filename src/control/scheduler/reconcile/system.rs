@@ -98,8 +98,9 @@ pub fn reconcile(
     }
     let is_new = || !allocations.iter().any(|allocation| allocation.job == context.reference) && !changes.is_all_away();
     let updates = || !outdated.is_empty() || changes.put_off > 0 || !changes.in_place.is_empty();
-    changes.starts_deployment =
-        !served.is_empty() && !rollout.is_deployed() && (updates() || (is_new() && !context.versions.has_newest_failed()));
+    let is_first_attempt = || is_new() && !context.versions.has_newest_failed();
+    let follows_other_group = || changes.places.iter().any(|place| follows_removed_group(context, place));
+    changes.starts_deployment = !served.is_empty() && !rollout.is_deployed() && (updates() || is_first_attempt() || follows_other_group());
     changes.initial_state = rollout.initial_state(u32::try_from(served.len()).unwrap_or(u32::MAX), canaries);
     changes.unfinished = is_unfinished(&rollout, canaries, &changes);
     // Success marks the version as stable, and silent or lost instances prove nothing. Stages have their own rule for that.
@@ -109,6 +110,14 @@ pub fn reconcile(
     let is_all_gone = had_instances && changes.keep.is_empty();
     changes.unfinished |= needs_proof && is_all_gone && rollout.healthy_in_all_groups() == 0;
     changes
+}
+
+/// Whether a late node gets the newest version while it still runs a group that the job no longer has. That is an update, too.
+fn follows_removed_group(context: &Context<'_>, place: &Instance) -> bool {
+    let Some(node) = place.only_on else { return false };
+    let is_removed =
+        |row: &Arc<Allocation>| row.job.key == context.job.key && !row.is_terminal() && context.job.group(&row.group).is_none();
+    context.job.stable && place.spec.is_none() && context.view.allocations_on_node(node).iter().any(is_removed)
 }
 
 fn gate(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Gate {

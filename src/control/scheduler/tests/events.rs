@@ -233,7 +233,8 @@ fn check_plan(before: &World, plan: &Plan) {
     let max_parallel = group.update.as_ref().unwrap().max_parallel as usize;
     let current = before.active().filter(|deployment| deployment.job == job.reference());
     let promotes = plan.deployment_updates.iter().any(|update| !update.promote.is_empty());
-    let replaced = plan.stops.iter().filter(|stop| &*stop.description == "alloc is being updated due to job update").count();
+    let new_stops = plan.stops.iter().filter(|stop| !before.state.allocations[&stop.alloc].is_server_terminal());
+    let replaced = new_stops.filter(|stop| &*stop.description == "alloc is being updated due to job update").count();
     // An allocation that this plan marks as lost without placing a replacement does not hold up others: there may never be capacity for it.
     let has_successor = |id| plan.placements.iter().flat_map(|placement| &placement.runs).any(|run| run.previous == Some(id));
     let is_lost =

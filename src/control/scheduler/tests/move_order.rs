@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::group;
 use crate::{Stay, staying_instances};
+use pannier_model::endpoint::ServiceStatus;
 use pannier_model::node::DrainStrategy;
 use pannier_model::policy::{MigrateStrategy, UpdateStrategy};
 use pannier_model::workflow::Dependency;
@@ -56,6 +57,48 @@ fn the_old_instance_outlasts_a_failed_successor_and_stops_for_a_healthy_one() {
     assert_eq!(decide(&mut state, &shop), (1, vec![successor]));
     assert_eq!(decide(&mut state, &shop), (0, vec![]));
     state.settle_clients();
+    assert_eq!(decide(&mut state, &shop), (0, vec![old.id]));
+}
+
+/// Lets the successor of an instance run and fail its check.
+fn fail_successor(state: &mut FakeState, predecessor: AllocId) -> AllocId {
+    let successor = state.allocations[&predecessor].history.next.unwrap();
+    state.edit(successor, |successor| {
+        successor.client_status = AllocClientStatus::Running;
+        successor.create_time = Timestamp(1);
+        successor.endpoints.unready_tasks = vec![("t".into(), ServiceStatus::Critical)];
+    });
+    successor
+}
+
+#[test]
+fn the_old_instance_of_a_cancelled_move_goes_on_if_its_successor_cannot_go_back() {
+    let mut wanted = starting_first();
+    wanted.groups[0].networks = vec![crate::testing::port("http", Some(8080))];
+    let (mut state, shop, old) = marked(2, wanted);
+    drain(&mut state, &old, None);
+    assert_eq!(decide(&mut state, &shop), (1, vec![]));
+    fail_successor(&mut state, old.id);
+    state.edit_node(old.node_id.0, |node| node.drain = None);
+    for _ in 0..2 {
+        assert_eq!(decide(&mut state, &shop), (0, vec![]));
+    }
+}
+
+#[test]
+fn the_failing_successor_of_a_cancelled_move_goes_back_once() {
+    let (mut state, shop, old) = marked(2, starting_first());
+    drain(&mut state, &old, None);
+    assert_eq!(decide(&mut state, &shop), (1, vec![]));
+    let successor = fail_successor(&mut state, old.id);
+    assert_eq!(decide(&mut state, &shop), (0, vec![]), "the drain goes on");
+
+    state.edit_node(old.node_id.0, |node| node.drain = None);
+    assert_eq!(decide(&mut state, &shop), (1, vec![successor]));
+    let second = fail_successor(&mut state, successor);
+    assert_eq!(state.allocations[&second].node_id, old.node_id);
+    assert_eq!(decide(&mut state, &shop), (0, vec![]));
+    state.edit(second, |second| second.endpoints.unready_tasks.clear());
     assert_eq!(decide(&mut state, &shop), (0, vec![old.id]));
 }
 

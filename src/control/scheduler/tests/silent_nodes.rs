@@ -8,7 +8,7 @@ use pannier_model::event_cause::{CAUSE_DETAIL, EventCause};
 use pannier_model::node::{NodeEvent, NodeEventKind};
 use pannier_model::standby::BOOT_TIME;
 use pannier_model::task_event::EventBody;
-use pannier_model::{ConfigValue, NodeStatus, TaskEvent, TaskState};
+use pannier_model::{AllocClientStatus, ConfigValue, NodeStatus, TaskEvent, TaskState};
 
 #[test]
 fn nodes_that_fall_silent_or_return_together_do_not_replace_each_other() {
@@ -29,6 +29,26 @@ fn nodes_that_fall_silent_or_return_together_do_not_replace_each_other() {
     let follow_up = state.evaluations.values().find(|row| row.wait_until == Some(later)).cloned().unwrap();
     let plan = plan_of(&state, &[follow_up], later);
     assert_eq!((plan.stops.len(), placed(&plan)), (1, 1), "the other node has not returned");
+}
+
+#[test]
+fn a_stopped_instance_on_a_disconnected_node_is_unknown() {
+    for is_stopped_first in [false, true] {
+        let mut state = FakeState::new(1);
+        let registered = state.register(job("j", 1));
+        run(&mut state, &registered);
+        let instance = first(&state, &registered).id;
+        let stopped = state.register(Job { stop: true, ..job("j", 1) });
+        if is_stopped_first {
+            let plan = plan_for(&mut state, &stopped);
+            state.apply(&plan);
+        }
+        state.edit_node(1, |node| node.status = NodeStatus::Disconnected);
+        let plan = plan_for(&mut state, &stopped);
+        state.apply(&plan);
+        assert_eq!(state.allocations[&instance].client_status, AllocClientStatus::Unknown);
+        assert!(plan_for(&mut state, &stopped).stops.is_empty());
+    }
 }
 
 /// Two groups have run on node 1, which has shut down with the data of `db`. Node 2 is free.

@@ -244,7 +244,8 @@ impl Load {
 
 fn header_bytes(placement: &Placement) -> usize {
     let digests: usize = placement.digests.iter().map(|(task, digest)| DIGEST + task.len() + digest.len()).sum();
-    PLACEMENT + metrics_bytes(&placement.metrics) + digests
+    let checks: usize = placement.proven_checks.iter().map(|task| DIGEST + task.len()).sum();
+    PLACEMENT + metrics_bytes(&placement.metrics) + digests + checks
 }
 
 fn instance_bytes(run: &Run) -> usize {

@@ -1,6 +1,7 @@
 //! Runs the checks of an allocation's services while their tasks run, and the health check of a task's image.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::task::{self, AbortHandle};
 
@@ -13,6 +14,7 @@ use crate::checks::{CheckMachine, CheckSpec, Finding, OnUpdate, Probe};
 use crate::interpolate::Interpolation;
 use crate::task_runner::{TaskInput, event};
 use pannier_model::endpoint::ServiceStatus;
+use pannier_model::event_kind::HEALTH_CHECK_CODE;
 use pannier_model::{TaskGroup, TaskRunState, Text};
 use pannier_runtime::launch::HealthPlan;
 use pannier_util::clock::Timestamp;
@@ -29,7 +31,7 @@ pub struct CheckKey {
 impl CheckKey {
     /// Identifies the check among the events of one task.
     fn code(&self) -> String {
-        self.places.map_or_else(|| "healthcheck".to_owned(), |(service, check)| format!("{}/{service}/{check}", self.task))
+        self.places.map_or_else(|| HEALTH_CHECK_CODE.to_owned(), |(service, check)| format!("{}/{service}/{check}", self.task))
     }
 }
 
@@ -56,7 +58,7 @@ struct Check {
     machine: CheckMachine,
     /// That of `spec`, until [`Self::enforce_if_suitable`] changes it.
     on_update: OnUpdate,
-    /// Whether it is a container's health check, and has passed in this run.
+    /// Whether it is a container's health check, and has passed.
     suits_container: bool,
     finding: Option<Finding>,
     running_probe: Option<AbortHandle>,
@@ -189,17 +191,16 @@ impl AllocRunner {
                 let slot = self.tasks.slots.get(&event_task);
                 let adopted = if is_adopted { slot } else { None };
                 let last_status = adopted.and_then(|slot| event::last_check_status(slot.machine.state(), &key.code()));
-                let machine = match (last_status, is_awaited) {
-                    (Some(status), _) => CheckMachine::adopted(&spec, status, now),
-                    (None, true) => CheckMachine::new(&spec, spec.initial, now).with_quick_probes(),
-                    (None, false) => CheckMachine::new(&spec, spec.initial, now),
-                };
-                let has_passed = slot.is_some_and(|slot| event::has_check_counted(slot.machine.state(), &key.code()));
+                let has_passed = slot.is_some_and(|slot| self.assignment.allocation.has_proven_check(&event_task, slot.machine.state()));
                 let suits_container = key.places.is_none() && has_passed;
-                let on_update = spec.on_update;
-                let mut check = Check { spec, run, event_task, machine, on_update, suits_container, finding: None, running_probe: None };
-                check.enforce_if_suitable();
-                check
+                let effective = if suits_container && spec.on_update == OnUpdate::Ignore { awaited(&spec) } else { spec.clone() };
+                let machine = match (last_status, is_awaited) {
+                    (Some(status), _) => CheckMachine::adopted(&effective, status, now),
+                    (None, true) => CheckMachine::new(&effective, spec.initial, now).with_quick_probes(),
+                    (None, false) => CheckMachine::new(&effective, spec.initial, now),
+                };
+                let on_update = effective.on_update;
+                Check { spec, run, event_task, machine, on_update, suits_container, finding: None, running_probe: None }
             });
         }
         if self.is_suspended {
@@ -325,4 +326,11 @@ fn of_image(task: &Text, plan: &HealthPlan) -> CheckSpec {
         on_update: if plan.start_interval.is_some() { OnUpdate::RequireHealthy } else { OnUpdate::Ignore },
         ..CheckSpec::default()
     }
+}
+
+/// Lets updates and moves wait for the check of an image. The image does not know how long the task takes to start, so no failure counts
+/// before the first success, and only their deadlines end the wait.
+fn awaited(check: &CheckSpec) -> CheckSpec {
+    const UNLIMITED: Duration = Duration::from_secs(365 * 86_400);
+    CheckSpec { start_period: UNLIMITED, on_update: OnUpdate::RequireHealthy, ..check.clone() }
 }

@@ -177,13 +177,6 @@ pub fn last_check_status(state: &TaskState, code: &str) -> Option<ServiceStatus>
     Some(failing.unwrap_or(ServiceStatus::Passing))
 }
 
-/// Whether the events of this run show that a check has passed, or that its failure was not ignored.
-pub fn has_check_counted(state: &TaskState, code: &str) -> bool {
-    let has = |event: &TaskEvent, key: &str, value: &str| event.details.get(key).is_some_and(|other| **other == *value);
-    let mut changes = state.events_of_run().iter().filter(|event| has(event, "check", code));
-    changes.any(|event| has(event, "status", ServiceStatus::Passing.name()) || !event.details.contains_key(event_kind::IGNORED_DETAIL))
-}
-
 /// The kernel has killed `total` processes of the task since its start, and the main process goes on.
 pub fn process_killed(at: Timestamp, total: u64, limit: MemoryLimit) -> TaskEvent {
     let what = if total == 1 { "1 process was".to_owned() } else { format!("{total} processes were") };

@@ -3,7 +3,7 @@
 mod devices;
 mod journal;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::columns::Columns;
@@ -35,6 +35,8 @@ pub struct Fleet {
     classes: Classes,
     /// Nodes with devices, ascending.
     with_devices: Vec<NodeOrd>,
+    /// The placeable nodes whose disk is nearly full.
+    short_of_disk: BTreeSet<NodeOrd>,
     kinds: Vec<Text>,
     typical: TypicalShapes,
     index: Index,
@@ -72,6 +74,7 @@ impl Fleet {
         usage.ports.extend(&node.resources.reserved_ports);
         let known = self.ords.get(&node.id).copied();
         let is_same = |ord: &NodeOrd| Arc::ptr_eq(&self.rows[ord.at()].node, node);
+        let is_unchanged = known.as_ref().is_some_and(is_same);
         let devices = match known.filter(is_same) {
             Some(ord) => std::mem::take(&mut self.rows[ord.at()].devices),
             None => self.kinds_of(node),
@@ -91,6 +94,10 @@ impl Fleet {
             }
             None => self.insert(row),
         };
+        if !is_unchanged {
+            self.short_of_disk.remove(&ord);
+            self.short_of_disk.extend((node.is_placeable() && node.is_short_of_disk()).then_some(ord));
+        }
         let inverse = |capacity: u64| if capacity == 0 { 0.0 } else { 1.0 / capacity as f64 };
         let available = self.rows[ord.at()].available;
         self.inverse_cpu[ord.at()] = inverse(available.cpu.0);
@@ -107,6 +114,7 @@ impl Fleet {
         };
         self.classes.leave(self.class[ord.at()], self.placeable[ord.at()]);
         self.placeable[ord.at()] = false;
+        self.short_of_disk.remove(&ord);
         self.bump(ord);
         self.forget_devices(ord);
         self.vacant.push(ord);
@@ -267,6 +275,11 @@ impl Fleet {
     #[inline]
     pub fn is_placeable(&self, ord: NodeOrd) -> bool {
         self.placeable[ord.at()]
+    }
+
+    /// The placeable nodes whose disk is nearly full.
+    pub fn short_of_disk(&self) -> &BTreeSet<NodeOrd> {
+        &self.short_of_disk
     }
 
     /// Free compute, memory and disk.

@@ -167,7 +167,7 @@ fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Resul
     nodes.retain(|node| state.active_maintenance(node.id).is_none());
     nodes.sort_by_cached_key(|node| {
         let used = state.usage_of(node.id).map_or(0, |usage| usage.requested.disk.0);
-        Reverse(node.resources.available().disk.0.saturating_sub(used))
+        (node.is_short_of_disk(), Reverse(node.resources.available().disk.0.saturating_sub(used)))
     });
     let mut first_reason = None;
     for node in nodes.into_iter().take(MAX_CANDIDATES) {

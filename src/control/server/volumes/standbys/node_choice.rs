@@ -132,6 +132,7 @@ fn candidates<'a>(situation: &Situation<'a>, chosen: &[StandbyNode]) -> Vec<&'a 
         let free = node.resources.available().disk.0.saturating_sub(state.usage_of(node.id).map_or(0, |usage| usage.requested.disk.0));
         (
             lack_of(node).is_some(),
+            node.is_short_of_disk(),
             situation.is_indispensable(node.id),
             node.datacenter != primary.datacenter,
             state.standby_volumes(node.id).count(),
