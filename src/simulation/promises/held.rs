@@ -41,7 +41,12 @@ pub fn check_stop(world: &World, task: &Task) -> Option<Violation> {
     }
     let is_hold = |episode: &&Episode| episode.act == Act::Node(NodeAct::Hold) && episode.machine == task.machine;
     let hold = world.episodes_since(world.now).find(is_hold)?;
-    let is_restart = world.state.allocation(task.allocation).is_some_and(|own| !own.is_server_terminal());
+    let allocation = world.state.allocation(task.allocation);
+    // The canary of a service is an additional instance, and ends with its deployment.
+    if world.app(task.app).kind == Kind::Service && allocation.is_some_and(|own| own.is_canary()) {
+        return None;
+    }
+    let is_restart = allocation.is_some_and(|own| !own.is_server_terminal());
     let is_forbidden = if is_restart {
         world.now > hold.from + ORDER_TIME && task.started_at < hold.from - hold.from.min(ORDER_TIME)
     } else {
@@ -54,6 +59,11 @@ pub fn check_turn(world: &World, task: &Task) -> Option<Violation> {
     let app = world.app(task.app);
     let previous = world.instances(task.app).filter(|other| other.machine == task.machine).last()?;
     if task.release <= previous.release {
+        return None;
+    }
+    // The instances that a higher count adds replace nothing, so they wait for no turn.
+    let is_first_of_its_name = world.state.allocation(task.allocation).is_some_and(|own| own.history.previous.is_none());
+    if app.kind == Kind::Service && is_first_of_its_name && world.has_ordered(task.app, &[JobAct::EditCount]) {
         return None;
     }
     // An instance that has failed or was stopped is replaced at once.

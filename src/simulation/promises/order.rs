@@ -49,7 +49,8 @@ pub fn check_dependent_start(world: &mut World, task: &Task) {
     if task.role != Role::Worker || !world.app(task.app).has(Feature::Dependent) {
         return;
     }
-    let leads_release = world.instances(task.app).all(|main| main.release != task.release);
+    // A rollback may spare the main service, which then keeps a later release.
+    let leads_release = world.instances(task.app).all(|main| main.release < task.release);
     let leads_move = has_only_moves(world, task.app) && world.working(task.app).all(|main| main.machine != task.machine);
     if leads_release || leads_move {
         world.report(Violation::of_task(Breach::StartedBeforeDependency, task, "starts before the service that it depends on"));

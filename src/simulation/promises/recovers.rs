@@ -12,7 +12,7 @@ use crate::tasks::{Role, Task};
 use crate::world::{World, machine_of, node_id};
 use pannier_model::condition::ConditionKind;
 use pannier_model::restart::{Restart, Wait};
-use pannier_model::{AllocClientStatus, Deployment, DeploymentStatus, EvalStatus, Job};
+use pannier_model::{AllocClientStatus, Deployment, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation, Job};
 
 /// The time after which a node that has returned gets work again.
 const RETURN_TIME: Duration = Duration::from_secs(10);
@@ -51,7 +51,10 @@ fn unsettled(world: &World) -> Option<String> {
         return Some(format!("node-{machine} takes no work"));
     }
     let is_old = |time| crate::os::START_TIME + world.now > time + Duration::from_secs(300);
-    let open = world.state.open_evaluations().find(|row| row.status != EvalStatus::Blocked && is_old(row.create_time))?;
+    // The cluster cannot know that a disconnected machine is dead.
+    let awaits_return = |row: &Evaluation| row.trigger == EvalTrigger::MaxDisconnectTimeout && world.death().is_some();
+    let open =
+        world.state.open_evaluations().find(|row| row.status != EvalStatus::Blocked && is_old(row.create_time) && !awaits_return(row))?;
     Some(format!("an evaluation is open: {open:?}"))
 }
 
@@ -96,8 +99,17 @@ fn unused_machine(world: &World, app: usize) -> Option<Violation> {
     Some(Violation::of_app(Breach::TooFewInstances, app, format_args!("it does not use the empty machine {machine}")))
 }
 
+/// A switch goes back if its instance fails on the standby. Between two names of its group, there may be no instance to show that.
+fn was_switched_without_image(world: &World, app: usize, instance: u32) -> bool {
+    let lacks_image = world.volume(app, instance).is_some_and(|volume| !world.can_have_images(machine_of(volume.node), app));
+    lacks_image && world.has_ordered(app, &[JobAct::SwitchToStandby]) && world.has_ordered(app, &[JobAct::EditName])
+}
+
 /// Whether the data of an instance has outlived the death of a machine.
 fn can_run(world: &World, app: usize, instance: u32) -> bool {
+    if was_switched_without_image(world, app, instance) {
+        return false;
+    }
     let Some(death) = world.death() else { return true };
     if !world.living_machines().any(|machine| world.can_have_images(machine, app)) {
         return false;

@@ -126,7 +126,10 @@ fn needs_correction(world: &World, number: usize) -> bool {
         _ if is_deployed || is_fresh => false,
         // `whole::check` has judged whether the project should have gone back.
         _ if app.has(Feature::Project) => world.latest_record(number).is_some_and(|record| !record.phase.is_open()),
-        Behaviour::CrashesOnLastMachine if app.kind == Kind::System && app.has(Feature::AutoRevert) => false,
+        // After `lost_after`, a node that returns is like a new one, and has no release to go back to.
+        Behaviour::CrashesOnLastMachine if app.kind == Kind::System && app.has(Feature::AutoRevert) => {
+            was_stable && app.has(Feature::LostAfter)
+        }
         _ => was_stable || !app.has(Feature::AutoRevert),
     }
 }
