@@ -38,6 +38,8 @@ pub struct DeployedJob {
     pub containers: Vec<Container>,
     /// Whether the scheduler has seen the newest version.
     pub is_evaluated: bool,
+    /// Whether the scheduler has yet to act on another change, such as the end of a hold.
+    pub awaits_scheduler: bool,
     /// The deployments, by version.
     pub rollouts: BTreeMap<u64, Rollout>,
     pub succeeded_steps: BTreeSet<Text>,

@@ -110,10 +110,11 @@ impl Moves<'_> {
         order
     }
 
-    /// With `same_node`, replicas follow the first instance of their job before the drain has marked them.
+    /// With `same_node`, replicas follow the first instance of their job before the drain has marked them. One that has a successor
+    /// keeps the order also after the drain was cancelled.
     fn has_to_move(&self, instance: &Allocation) -> bool {
         let follows_job = self.displaced.contains(&instance.id)
-            && self.is_drained_or_rebalanced(instance)
+            && (self.is_drained_or_rebalanced(instance) || instance.history.next.is_some())
             && self.job.group(&instance.group).is_some_and(|group| moves_without_gap(self.job, group));
         !instance.is_terminal() && (instance.desired_transition.migrate || follows_job)
     }

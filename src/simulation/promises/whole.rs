@@ -117,7 +117,8 @@ fn untrue_outcome(world: &World, app: usize, record: &ProjectRelease) -> Option<
     let release = release_in(record).filter(|_| matches!(record.cause, ReleaseCause::Files(_)))?;
     let is_disturbed = world.episodes.iter().any(|episode| match episode.act {
         Act::Job(act) => matches!(act, JobAct::MoveVolume | JobAct::SwitchToStandby | JobAct::Restore),
-        Act::Node(_) | Act::Fault(_) => true,
+        Act::Node(act) => act != NodeAct::Hold,
+        Act::Fault(_) => true,
         Act::Neighbour(_) | Act::Upgrade(_) => false,
     });
     let has_failed = record.failure.as_ref().is_some_and(|failure| *failure != ReleaseFailure::Cancelled);

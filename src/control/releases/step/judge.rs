@@ -259,7 +259,7 @@ impl<'a> Judge<'a> {
     /// A running deployment has deadlines of its own. A hold or a silent node may last for any time, and a rollback would not end it.
     fn overdue(&self, service: &ServiceProgress<'_>) -> Option<ServiceFailure> {
         let is_silent = self.deployed.containers(service.name()).any(|container| container.state == ContainerState::Unreachable);
-        if service.job.is_rolling_out() || service.absence == Some(Absence::Held) || is_silent {
+        if service.job.is_rolling_out() || service.job.awaits_scheduler || service.absence == Some(Absence::Held) || is_silent {
             return None;
         }
         let created = service.containers.iter().map(|container| container.created_at);

@@ -156,6 +156,7 @@ impl World {
             job,
             containers,
             is_evaluated: true,
+            awaits_scheduler: false,
             rollouts: Default::default(),
             succeeded_steps: Default::default(),
             failed_steps: Default::default(),

@@ -2,15 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::containers::containers;
 use crate::Server;
 use pannier_model::workflow::{StepState, StepStatus};
-use pannier_model::{AllocClientStatus, Deployment, DeploymentGroup, EvalStatus, EvalTrigger, Job, JobKey, NodeId, Text};
+use pannier_model::{AllocClientStatus, Deployment, DeploymentGroup, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, NodeId, Text};
 use pannier_releases::{Deployed, DeployedJob, Rollout, Unplaced};
 use pannier_state::State;
 use pannier_state::condition::ProblemKind;
 use pannier_util::clock::Timestamp;
+
+/// The scheduler follows a timer within this time.
+const TIMER_DELAY: Duration = Duration::from_secs(30);
 
 impl Server {
     /// A project without its variables. It is empty if `state` does not know it.
@@ -39,6 +43,7 @@ impl Server {
             job: newest,
             containers: containers(state, job, &self.route_probes, now),
             is_evaluated: is_evaluated(state, job),
+            awaits_scheduler: awaits_scheduler(state, job, now),
             rollouts: deployments.into_iter().map(|row| (row.job.version, rollout(row))).collect(),
             succeeded_steps: steps_that(|step| step.state == StepState::Succeeded),
             failed_steps: steps_that(|step| step.is_failure || step.failed > 0),
@@ -53,6 +58,13 @@ impl Server {
 fn is_evaluated(state: &State, job: &Job) -> bool {
     let mut pending = state.evaluations_of_job(&job.key).filter(|row| row.status == EvalStatus::Pending && row.wait_until.is_none());
     !pending.any(|row| row.create_index == job.job_modify_index && row.trigger != EvalTrigger::Step)
+}
+
+/// Whether an evaluation is due. The timer for the end of a hold is due a moment after that end.
+fn awaits_scheduler(state: &State, job: &Job, now: Timestamp) -> bool {
+    let is_due = |row: &Arc<Evaluation>| row.status == EvalStatus::Pending && row.wait_until.is_none() && row.trigger != EvalTrigger::Step;
+    let mut holds = state.allocations_of_job(&job.key).filter_map(|row| state.node(row.node_id)?.hold.as_ref());
+    state.evaluations_of_job(&job.key).any(is_due) || holds.any(|hold| hold.until <= now && now < hold.until + TIMER_DELAY)
 }
 
 fn rollout(deployment: &Deployment) -> Rollout {

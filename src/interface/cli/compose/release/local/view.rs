@@ -105,6 +105,7 @@ impl Responses {
             versions,
             containers: Vec::new(),
             is_evaluated: self.is_evaluated,
+            awaits_scheduler: false,
             rollouts: self.deployments.iter().rev().map(|deployment| (deployment.job_version, rollout(deployment))).collect(),
             succeeded_steps: steps().filter(|step| step.state == StepState::Succeeded).map(|step| step.group.as_str().into()).collect(),
             failed_steps: steps().filter(|step| step.is_failure || step.failed > 0).map(|step| step.group.as_str().into()).collect(),
