@@ -113,9 +113,9 @@ impl Moves<'_> {
     /// With `same_node`, replicas follow the first instance of their job before the drain has marked them. One that has a successor
     /// keeps the order also after the drain was cancelled.
     fn has_to_move(&self, instance: &Allocation) -> bool {
-        let follows_job = self.displaced.contains(&instance.id)
-            && (self.is_drained_or_rebalanced(instance) || instance.history.next.is_some())
-            && self.job.group(&instance.group).is_some_and(|group| moves_without_gap(self.job, group));
+        let starts_first = || self.job.group(&instance.group).is_some_and(|group| moves_without_gap(self.job, group));
+        let is_planned = || self.is_drained_or_rebalanced(instance) || (instance.history.next.is_some() && starts_first());
+        let follows_job = self.displaced.contains(&instance.id) && is_planned();
         !instance.is_terminal() && (instance.desired_transition.migrate || follows_job)
     }
 

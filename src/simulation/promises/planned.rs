@@ -1,5 +1,6 @@
 //! "planned": no planned act takes more working instances away than the group's budget, and none goes on after a failure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Breach, Violation};
@@ -13,7 +14,9 @@ const AFTERMATH: Duration = Duration::from_secs(45);
 /// Keeps the number of instances up to date that the budget is taken from.
 pub fn observe(world: &mut World) {
     for app in 0..world.apps.len() {
-        let working = world.working(app).count();
+        // An instance and its successor may both work.
+        let place = |task: &Task| if world.app(app).kind == Kind::System { task.machine } else { task.instance as usize };
+        let working = world.working(app).map(place).collect::<BTreeSet<_>>().len();
         let peak = if is_excused(world, app) { working } else { working.max(world.apps[app].peak) };
         world.apps[app].peak = peak.min(wanted(world, app));
     }
@@ -63,6 +66,8 @@ fn is_excused(world: &World, number: usize) -> bool {
         Act::Node(NodeAct::Drain | NodeAct::Maintenance) if app.has(Feature::Project) => !app.has(Feature::Spread),
         Act::Node(NodeAct::Drain | NodeAct::Maintenance) => app.kind == Kind::System,
         Act::Job(JobAct::Stop | JobAct::Scale | JobAct::MoveVolume | JobAct::Restore) => episode.app == number,
+        // The correction of a mistyped secret is the end of a fault.
+        Act::Job(JobAct::ChangeSecret) => episode.app == number && world.has_ordered(number, &[JobAct::MistypeSecret]),
         _ => false,
     });
     let may_be_moving = app.has(Feature::LargeData) && world.has_ordered(number, &[JobAct::MoveVolume]);

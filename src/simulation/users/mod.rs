@@ -126,9 +126,10 @@ fn needs_correction(world: &World, number: usize) -> bool {
         _ if is_deployed || is_fresh => false,
         // `whole::check` has judged whether the project should have gone back.
         _ if app.has(Feature::Project) => world.latest_record(number).is_some_and(|record| !record.phase.is_open()),
-        // After `lost_after`, a node that returns is like a new one, and has no release to go back to.
+        // A node that has lost its instance by `lost_after` or a drain gets the stable release as a new node does, without a way back.
         Behaviour::CrashesOnLastMachine if app.kind == Kind::System && app.has(Feature::AutoRevert) => {
-            was_stable && app.has(Feature::LostAfter)
+            let was_drained = world.episodes.iter().any(|episode| episode.act.is_drain() && episode.machine == world.last_machine());
+            was_stable && (app.has(Feature::LostAfter) || was_drained)
         }
         _ => was_stable || !app.has(Feature::AutoRevert),
     }
