@@ -72,7 +72,7 @@ pub struct Common {
     /// The images that earlier instances of the group have run, by task. They are preferred to what the tags stand for now.
     #[serde(default)]
     pub digests: Vec<(Text, Text)>,
-    /// The tasks in which the image's `HEALTHCHECK` has passed before, with the same command. There it counts from the start.
+    /// The tasks in which the image's `HEALTHCHECK` has passed before, with the same command. Updates and moves wait for it.
     #[serde(default)]
     pub proven_checks: Vec<Text>,
 }
