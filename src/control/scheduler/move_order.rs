@@ -124,10 +124,12 @@ impl Moves<'_> {
         self.view.node(instance.node_id).is_some_and(|node| node.drain.is_some()) || self.view.planned_node(instance.id).is_some()
     }
 
-    /// A successor goes back only once, because it is then on the old node.
+    /// A successor goes back only once, because it is then on the old node. A newer version or a lost node replaces it in the usual way.
     fn can_take_back(&self, old: &Allocation, successor: &Allocation) -> bool {
         let is_open = self.view.node(old.node_id).is_some_and(|node| node.is_placeable());
-        is_open && successor.node_id != old.node_id && !successor.is_terminal()
+        let is_reachable = self.view.node(successor.node_id).is_some_and(|node| !node.is_unreachable());
+        let is_current = successor.job == self.job.reference() && !successor.is_terminal();
+        is_open && is_reachable && is_current && successor.node_id != old.node_id
     }
 
     fn has_time(&self, instance: &Allocation) -> bool {

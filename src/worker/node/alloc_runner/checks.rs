@@ -328,9 +328,9 @@ fn of_image(task: &Text, plan: &HealthPlan) -> CheckSpec {
     }
 }
 
-/// Lets updates and moves wait for the check of an image. The image does not know how long the task takes to start, so no failure counts
-/// before the first success, and only their deadlines end the wait.
+/// Lets updates and moves wait for the check of an image. The image does not know how long the task takes to start, so the failures
+/// before the first success count only after some minutes.
 fn awaited(check: &CheckSpec) -> CheckSpec {
-    const UNLIMITED: Duration = Duration::from_secs(365 * 86_400);
-    CheckSpec { start_period: UNLIMITED, on_update: OnUpdate::RequireHealthy, ..check.clone() }
+    const START_TIME: Duration = Duration::from_secs(300);
+    CheckSpec { start_period: check.start_period + START_TIME, on_update: OnUpdate::RequireHealthy, ..check.clone() }
 }
