@@ -124,12 +124,15 @@ impl Moves<'_> {
         self.view.node(instance.node_id).is_some_and(|node| node.drain.is_some()) || self.view.planned_node(instance.id).is_some()
     }
 
-    /// A successor goes back only once, because it is then on the old node. A newer version or a lost node replaces it in the usual way.
+    /// A successor goes back only once, because it is then on the old node. A newer version, a lost node or a user's stop replaces it in
+    /// the usual way. With `same_node`, it stays with its job.
     fn can_take_back(&self, old: &Allocation, successor: &Allocation) -> bool {
         let is_open = self.view.node(old.node_id).is_some_and(|node| node.is_placeable());
         let is_reachable = self.view.node(successor.node_id).is_some_and(|node| !node.is_unreachable());
         let is_current = successor.job == self.job.reference() && !successor.is_terminal();
-        is_open && is_reachable && is_current && successor.node_id != old.node_id
+        let is_marked = successor.desired_transition.migrate || successor.desired_transition.reschedule;
+        let is_free = !is_marked && !self.job.keeps_on_its_node(&successor.group);
+        is_open && is_reachable && is_current && is_free && successor.node_id != old.node_id
     }
 
     fn has_time(&self, instance: &Allocation) -> bool {

@@ -78,11 +78,13 @@ fn the_old_instance_of_a_cancelled_move_goes_on_if_its_successor_cannot_go_back(
     let (mut state, shop, old) = marked(2, wanted);
     drain(&mut state, &old, None);
     assert_eq!(decide(&mut state, &shop), (1, vec![]));
-    fail_successor(&mut state, old.id);
+    let successor = fail_successor(&mut state, old.id);
     state.edit_node(old.node_id.0, |node| node.drain = None);
     for _ in 0..2 {
         assert_eq!(decide(&mut state, &shop), (0, vec![]));
     }
+    state.edit(successor, |successor| successor.desired_transition.migrate = true);
+    assert_eq!(decide(&mut state, &shop).1, [successor], "a user can still stop it");
 }
 
 #[test]
