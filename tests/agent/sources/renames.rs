@@ -50,9 +50,9 @@ fn a_source_stops_at_a_rename_until_the_data_is_kept_or_given_up() {
     assert_failure(&put_source(&agent, "site", json!({"URL": host.url, "Prune": true})), "plan", "\"shop\" would be pruned");
     assert_failure(&sync_with(&agent, "site", "?force=true"), "plan", "source sync -start-empty site");
     assert_eq!((&agent.get("/v1/job/shop")["Version"], release(&agent, "store").as_str()), (&json!(0), ""));
-    apply(&agent, &[("a.nomad", &renamed)], "-dry-run -markdown", 255, "- The source site prunes the job \"shop\" (a.nomad)");
+    apply(&agent, &[("a.nomad", &renamed)], "-dry-run -source site -markdown", 255, "- The source site prunes the job \"shop\" (a.nomad)");
     apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source site -start-empty", 1, "1 to prune");
-    apply(&agent, &[("a.nomad", &unlike)], "-dry-run", 1, "0 to update, 0 unchanged");
+    apply(&agent, &[("a.nomad", &renamed)], "-dry-run", 1, "0 to update, 0 unchanged");
     apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source other", 255, "no source \"other\"");
 
     let kept = with_volume("store", "old").replace("\"g\"", "\"h\"");
@@ -87,47 +87,42 @@ fn a_rename_that_leaves_a_sticky_disk_needs_a_confirmation() {
 }
 
 #[test]
-fn a_rename_over_two_commits_stops_also_when_the_old_job_is_gone() {
-    let (agent, repository) = (TestAgent::start_temporary(), Repository::create());
-    let host = repository.serve_http();
+fn a_source_is_stopped_only_for_the_volumes_that_it_leaves() {
+    let (agent, repository, second) = (TestAgent::start_temporary(), Repository::create(), Repository::create());
+    let (host, second_host) = (repository.serve_http(), second.serve_http());
     let project = "services:\n  db:\n    image: 127.0.0.1:9/db:1\n    volumes: ['data:/data']\nvolumes:\n  data:\n";
     repository.commit("Add", &[("shop/compose.yaml", project), ("web.nomad", &job("web", "1"))]);
     put_source(&agent, "site", json!({"URL": host.url}));
     wait_for_volume(&agent, "shop_data");
-    repository.git(&["rm", "-rq", "shop"]);
-    repository.commit("Remove", &[]);
-    assert_eq!(states(&sync(&agent, "site")), "shop orphaned, web synced");
-    repository.commit("Add another job", &[("wiki.nomad", &with_volume("wiki", "pages"))]);
-    assert_eq!(states(&sync(&agent, "site")), "shop orphaned, web synced, wiki synced");
 
-    repository.commit("Add again", &[("store/compose.yaml", project)]);
+    second.commit("Add", &[("staging/compose.yaml", project)]);
+    let staging = put_source(&agent, "staging", json!({"URL": second_host.url}));
+    assert!(states(&staging) == "staging synced" && !staging.to_string().contains("shop_data"), "{staging}");
+
+    repository.git(&["rm", "-rq", "shop"]);
+    repository.commit("Rename", &[("store/compose.yaml", project)]);
     assert_failure(&sync(&agent, "site"), "plan", "`name: shop_data`");
-    for flag in ["-purge=false", "-purge"] {
-        agent.cli_ok(&["job", "stop", "-detach", flag, "shop"]);
-        assert_failure(&sync(&agent, "site"), "plan", "`name: shop_data`");
-    }
     repository.commit("Keep the data", &[("store/compose.yaml", &format!("{project}    name: shop_data\n"))]);
-    assert_eq!(states(&sync(&agent, "site")), "store synced, web synced, wiki synced");
+    assert_eq!(states(&sync(&agent, "site")), "shop orphaned, store synced, web synced");
 }
 
 #[test]
-fn apply_stops_at_a_rename_and_a_plan_warns_of_it() {
+fn apply_stops_at_another_volume_but_not_at_a_second_installation() {
     let agent = TestAgent::start_temporary();
-    agent.put("/v1/namespace", &json!({"Name": "team"}));
-    let (shop, store) = (with_volume("shop", "old"), with_volume("store", "new"));
-    apply(&agent, &[("a.nomad", &shop)], "", 0, "Created");
+    apply(&agent, &[("a.nomad", &with_volume("shop", "old"))], "", 0, "Created");
     wait_for_volume(&agent, "old");
 
-    apply(&agent, &[("a.nomad", &store), ("b.nomad", &job("web", "1"))], "", 1, "add -start-empty");
-    apply(&agent, &[("a.nomad", &shop.replacen("meta", "namespace = \"team\"\nmeta", 1))], "", 1, "old in namespace \"default\"");
-    let by_file = with_volume("shop", "new").replace("create = true", "");
+    let switched = with_volume("shop", "new");
+    apply(&agent, &[("a.nomad", &switched), ("b.nomad", &job("web", "1"))], "", 1, "add -start-empty");
+    let by_file = switched.replace("create = true", "");
     apply(&agent, &[("a.nomad", &by_file), ("a.volume.hcl", "name = \"new\"\ntype = \"host\"")], "", 1, "uses the empty volume new");
-    assert_eq!([release(&agent, "web"), release(&agent, "store")], ["", ""]);
+    assert_eq!(release(&agent, "web"), "");
 
-    // A second installation is no rename.
-    apply(&agent, &[("a.nomad", &shop)], "-dry-run -namespace team", 1, "similar job \"shop\"");
-    apply(&agent, &[("a.nomad", &shop), ("b.nomad", &store)], "-dry-run", 1, "similar job \"shop\"");
+    let store = with_volume("store", "other");
     let plan = agent.put("/v1/job/store/plan", &json!({"Job": agent.put("/v1/jobs/parse", &json!({"JobHCL": store}))}));
-    assert!(plan["Warnings"].as_str().unwrap().contains("old has the data of the similar job \"shop\""), "{plan}");
-    apply(&agent, &[("a.nomad", &store)], "-start-empty", 0, "Created job \"store\"");
+    assert!(!plan["Warnings"].to_string().contains("empty volume"), "{plan}");
+    apply(&agent, &[("a.nomad", &store)], "", 0, "Created job \"store\"");
+
+    agent.cli_ok(&["job", "stop", "-detach", "-purge", "shop"]);
+    apply(&agent, &[("a.nomad", &switched)], "", 1, "write `source = \"old\"`");
 }

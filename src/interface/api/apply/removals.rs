@@ -5,7 +5,7 @@ use std::path::{Component, Path};
 
 use super::Trial;
 use crate::ApiError;
-use crate::volumes::renames::{Change, Replacement, is_same_application, may_see};
+use crate::volumes::renames::{Change, may_see};
 use crate::volumes::sticky_disks;
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_gitops::plan::{Action, Kind, RemovedJob, Step};
@@ -37,17 +37,15 @@ impl Trial<'_> {
         Ok(sources)
     }
 
-    /// The source that syncs the directory: the caller, the one with `name`, or one with this path that has such a job.
+    /// The source that syncs the directory: the caller, the one with `name`, or one with this path that has one of its jobs.
     pub(super) fn source(&self, name: Option<&str>, path: &str, steps: &[Step]) -> Result<Option<&Source>, ApiError> {
         let sources = self.possible_sources(name, path)?;
         if name.is_some() || self.syncing_source().is_some() {
             return Ok(sources.first().copied());
         }
         let jobs: Vec<&Job> = steps.iter().filter_map(|step| self.job_of(step)).collect();
-        let with_job = |is_same: fn(&Job, &Job) -> bool| {
-            sources.iter().copied().find(|source| self.jobs_of_source(source).any(|own| jobs.iter().any(|job| is_same(own, job))))
-        };
-        Ok(with_job(|own, job| own.key == job.key).or_else(|| with_job(is_same_application)))
+        let has_job = |source: &Source| self.jobs_of_source(source).any(|own| jobs.iter().any(|job| own.key == job.key));
+        Ok(sources.into_iter().find(|source| has_job(source)))
     }
 
     /// Adds the warnings about volumes to the steps, and returns the jobs that the source has lost.
@@ -78,9 +76,7 @@ impl Trial<'_> {
             let Some(job) = self.job_of(step) else { continue };
             let replacements = change.replacements(job);
             step.warnings.extend(change.warnings(job, &replacements));
-            let is_rename =
-                |found: &Replacement<'_>| found.user.is_none_or(|user| !keys.contains(&user.key) && self.replaces(job, user, source));
-            step.empty_volumes.extend(replacements.into_iter().filter(is_rename).map(|found| found.message));
+            step.empty_volumes.extend(replacements.into_iter().map(|found| found.message));
             let disks = sticky_disks::left_behind(before, job, &pruned_jobs);
             step.warnings.extend_from_slice(&disks);
             step.empty_volumes.extend(disks);
@@ -91,16 +87,6 @@ impl Trial<'_> {
             }
         }
         removed
-    }
-
-    /// Whether `job` takes the place of a similar one that runs outside of the directory. Otherwise it is taken for a second installation.
-    fn replaces(&self, job: &Job, other: &Job, source: Option<&Source>) -> bool {
-        if self.state.source_of(&other.key).is_some() {
-            return source.is_none() && job.key.namespace == other.key.namespace;
-        }
-        let has_lost_source = other.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::Source);
-        let file_names_namespace = !self.call.query.namespace().includes(&job.key.namespace);
-        has_lost_source || file_names_namespace || job.key.namespace == other.key.namespace
     }
 
     fn job_of(&self, step: &Step) -> Option<&Job> {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::call::Call;
 use crate::volumes::renames;
-use pannier_model::project::Defaults;
 use pannier_model::{Job, Text};
 use pannier_releases::{Change, DataDestination, DataMove, Deployed, Files, Plan, Refusal, Submission, data_moves, stands_for_bind};
 use pannier_state::State;
@@ -17,25 +16,17 @@ pub(super) fn check(call: &Call, state: &State, deployed: &Deployed, submission:
     if plan.changes.is_empty() {
         return;
     }
-    // A project that leaves no volume is taken for a second installation, however much it resembles another job.
-    let leaves_one = leaves_volume(state, deployed, files);
-    let stops = !submission.switches_volumes && leaves_one;
-    let is_renamed = |user: &Job| user.key.namespace == deployed.key.namespace && plan.jobs.iter().all(|own| own.key != user.key);
+    let stops = !submission.switches_volumes && leaves_volume(state, deployed, files);
     let jobs: Vec<&Job> = plan.jobs.iter().collect();
     let change = renames::Change::new(call, state, state, &jobs);
     let mut refused = Vec::new();
     for job in jobs {
-        let mut replacements = change.replacements(job);
-        if !leaves_one && Defaults::of_job(job).is_docker() {
-            // Many projects have a `./data`, and each means its own.
-            replacements.retain(|found| !is_of_bind(job, &found.volume));
+        let replacements = change.replacements(job);
+        if stops && !replacements.is_empty() {
+            refused.extend(replacements);
+        } else {
+            shown.warnings.extend(change.warnings(job, &replacements));
         }
-        let mut warnings = change.warnings(job, &replacements);
-        for found in replacements.into_iter().filter(|found| stops && found.user.is_none_or(is_renamed)) {
-            warnings.remove(&found.message);
-            refused.push(found);
-        }
-        shown.warnings.extend(warnings);
     }
     let mut volumes: BTreeSet<Text> = BTreeSet::new();
     refused.retain(|found| volumes.insert(found.volume.clone()));

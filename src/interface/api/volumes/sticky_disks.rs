@@ -2,7 +2,6 @@
 //!
 //! Such a disk is passed on by the names of its job, group and tasks. A removal together with an addition counts as a rename.
 
-use super::renames::is_same_application;
 use pannier_model::{Job, JobType};
 use pannier_state::State;
 
@@ -33,7 +32,7 @@ pub(super) fn canary_warnings(job: &Job) -> Vec<String> {
 }
 
 fn renamed_job(old: &Job, job: &Job) -> Option<String> {
-    let is_rename = has_sticky_disk(old) && has_sticky_disk(job) && is_same_application(old, job);
+    let is_rename = has_sticky_disk(old) && has_sticky_disk(job);
     is_rename.then(|| format!("no other job gets the sticky disk of the job {:?}: {ADVICE}", old.key.id))
 }
 
