@@ -29,7 +29,7 @@ pub use self::name_server::{NAME_SERVER_MODE, name_server_main};
 use self::supervisor::NameServer;
 pub(super) use self::supervisor::Supervisor;
 use pannier_api::ServeConfig;
-use pannier_network::{BridgeNetwork, NetworkConfig, NetworkError, Protocol, Redirect, ipv4_addresses};
+use pannier_network::{BridgeNetwork, LOOPBACK_NAME_SERVER, NetworkConfig, NetworkError, Protocol, Redirect, ipv4_addresses};
 use pannier_node::config::NetworkServices;
 use pannier_util::sync::lock;
 
@@ -39,9 +39,6 @@ const DNS_PORT: u16 = 53;
 /// same when a process is replaced, so that rules and tracked connections remain valid.
 const INNER_DNS_PORT: u16 = 1004;
 const INNER_CONSUL_PORT: u16 = 1005;
-
-/// The address of Docker's name server, which images have in their configuration. It is the only one on a kernel that cannot redirect.
-const LOOPBACK_NAME_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// Limit of the node's addresses at which Consul's API is offered.
 const MAX_ADDRESSES: usize = 32;

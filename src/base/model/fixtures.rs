@@ -150,7 +150,7 @@ pub fn node(id: u128) -> Node {
 pub fn served_job(namespace: &str, id: &str, allow: Option<&[&str]>) -> Job {
     use super::service::{Service, ServiceProvider};
     let mut job = Job { key: JobKey::new(namespace, id), ..job(id, JobType::Service, 1) };
-    let port = Port { label: "main".into(), static_port: None, to: 5432, host_network: "".into(), ignore_collision: false };
+    let port = Port { label: "main".into(), static_port: None, to: 5432, host_network: "".into(), ignore_collision: false, range: None };
     job.groups[0].networks = vec![Network { mode: NetworkMode::Bridge, ports: vec![port], ..Default::default() }];
     job.groups[0].services = vec![Service {
         name: id.into(),

@@ -150,7 +150,8 @@ fn has_clients(group: &TaskGroup) -> bool {
 }
 
 fn share_static_port(one: &TaskGroup, other: &TaskGroup) -> bool {
-    one.ports().any(|port| port.static_port.is_some() && other.ports().any(|other| other.static_port == port.static_port))
+    let mut own = one.ports().filter_map(pannier_model::Port::declared);
+    own.any(|range| other.ports().filter_map(pannier_model::Port::declared).any(|theirs| theirs.overlaps(range)))
 }
 
 /// While an update waits for downloads, the removed groups run on. So no group may start that is new, or that takes their data.

@@ -36,7 +36,7 @@ pub fn job(id: &str, count: u32) -> Job {
 }
 
 pub fn port(label: &str, static_port: Option<u16>) -> Network {
-    let port = Port { label: label.into(), static_port, to: 0, host_network: "".into(), ignore_collision: false };
+    let port = Port { label: label.into(), static_port, to: 0, host_network: "".into(), ignore_collision: false, range: None };
     Network { ports: vec![port], ..Network::default() }
 }
 

@@ -127,6 +127,7 @@ fn short_form(document: &Document, project: &Project) -> Json {
             let port = |port: &crate::Port| {
                 let mut long = json!({"mode": "ingress", "target": port.target, "protocol": if port.is_udp { "udp" } else { "tcp" }});
                 port.published.into_iter().for_each(|published| long["published"] = published.to_string().into());
+                port.range.into_iter().for_each(|range| long["published"] = range.to_string().into());
                 port.address.into_iter().for_each(|address| long["host_ip"] = address.to_string().into());
                 long
             };

@@ -2,12 +2,15 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use crate::error::{Attempt as _, NetworkError};
 use crate::request::AllocNetwork;
+
+/// The address of Docker's name server, which images have in their configuration. It is the only one on a kernel that cannot redirect.
+pub const LOOPBACK_NAME_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 const HOST_FILE: &str = "/etc/resolv.conf";
 
@@ -63,7 +66,7 @@ fn hosts(network: &AllocNetwork, hostname: Option<&str>, extra: &[(String, IpAdd
             let second = interface.address_v6.map(IpAddr::from).filter(|address| *address != interface.address);
             [interface.address].into_iter().chain(second).collect()
         }
-        None => vec![std::net::Ipv4Addr::LOCALHOST.into()],
+        None => vec![Ipv4Addr::LOCALHOST.into()],
     };
     let own = hostname.into_iter().flat_map(|name| own.iter().map(move |address| (name, *address)));
     for (name, address) in own.chain(extra.iter().map(|(name, address)| (name.as_str(), *address))) {

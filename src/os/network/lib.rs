@@ -89,7 +89,7 @@ pub use cni::CniError;
 pub use config::{MTU_RANGE, NetworkConfig};
 pub use connections::{has_clients_at, has_clients_in};
 pub use error::NetworkError;
-pub use files::{Dns, write_host_resolv_conf, write_hosts, write_resolv_conf};
+pub use files::{Dns, LOOPBACK_NAME_SERVER, write_host_resolv_conf, write_hosts, write_resolv_conf};
 pub use firewall::{ClosedPort, FirewallError, InputFilters, NftSupport, Obstacle, TaskPort};
 pub use guest::{Guest, GuestRequest};
 pub use inspect::Inspection;

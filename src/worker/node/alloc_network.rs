@@ -237,7 +237,10 @@ impl AllocNetworks {
             if let Some(name_server) = services.attach(name).await?
                 && (plan.dns.servers.is_empty() || forwarders.is_some())
             {
-                dns.servers = vec![name_server];
+                // A virtual machine has a loopback interface of its own.
+                let are_containers = |group: &TaskGroup| group.tasks.iter().all(|task| &*task.driver == "docker");
+                let is_like_docker = group.is_some_and(|group| group.container_networks().next().is_some() && are_containers(group));
+                dns.servers = vec![if is_like_docker { pannier_network::LOOPBACK_NAME_SERVER.into() } else { name_server }];
             }
         }
         let job_namespace = &plan.request.cluster.job_namespace;

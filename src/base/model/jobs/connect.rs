@@ -70,7 +70,7 @@ impl TaskGroup {
         let labels: Vec<Text> = self.inbound().into_iter().map(|inbound| inbound.label).collect();
         let missing = labels.into_iter().filter(|label| self.ports().all(|port| port.label != *label)).collect::<Vec<_>>();
         let network = self.networks.iter_mut().find(|network| matches!(network.mode, NetworkMode::Bridge | NetworkMode::Cni(_)));
-        let port = |label| Port { label, static_port: None, to: 0, host_network: "".into(), ignore_collision: false };
+        let port = |label| Port { label, static_port: None, to: 0, host_network: "".into(), ignore_collision: false, range: None };
         network.into_iter().for_each(|network| network.ports.extend(missing.iter().cloned().map(port)));
     }
 }

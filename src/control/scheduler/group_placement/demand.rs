@@ -218,6 +218,7 @@ pub fn footprint(group: &TaskGroup, profile: &GroupProfile) -> Footprint {
 
 fn ports(group: &TaskGroup) -> PortDemand {
     let fixed = group.ports().filter_map(|port| Some((port.static_port?, port.ignore_collision))).collect();
-    let dynamic = group.ports().filter(|port| port.static_port.is_none()).count();
-    PortDemand { fixed, dynamic: u16::try_from(dynamic).unwrap_or(u16::MAX) }
+    let ranges = group.ports().filter_map(|port| port.range).collect();
+    let dynamic = group.ports().filter(|port| port.declared().is_none()).count();
+    PortDemand { fixed, ranges, dynamic: u16::try_from(dynamic).unwrap_or(u16::MAX) }
 }

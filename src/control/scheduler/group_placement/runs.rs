@@ -157,12 +157,13 @@ fn consecutive(numbers: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
     runs
 }
 
-/// The ports of one instance in the order of the group's specification; `dynamic` are the numbers chosen for those
-/// without a fixed one.
-fn assign(group: &TaskGroup, node: &Node, dynamic: &[u16]) -> Vec<AssignedPort> {
-    let mut dynamic = dynamic.iter().copied();
+/// The ports of one instance in the order of the group's specification; `chosen` are the numbers for those
+/// with a range, followed by those for the other ports without a fixed one.
+fn assign(group: &TaskGroup, node: &Node, chosen: &[u16]) -> Vec<AssignedPort> {
+    let mut of_ranges = chosen.iter().copied();
+    let mut dynamic = chosen.iter().copied().skip(group.ports().filter(|port| port.range.is_some()).count());
     let assign_one = |port: &Port| {
-        let value = port.static_port.or_else(|| dynamic.next())?;
+        let value = port.static_port.or_else(|| if port.range.is_some() { of_ranges.next() } else { dynamic.next() })?;
         let to = match port.to {
             -1 => value,
             to => u16::try_from(to).unwrap_or(0),

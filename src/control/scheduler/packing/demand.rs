@@ -4,6 +4,7 @@ use super::NodeOrd;
 use super::cores::CoreDemand;
 use super::devices::DeviceDemand;
 use pannier_model::ResourceRequest;
+use pannier_model::network::PortRange;
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// The value on an axis of a node that has no such value.
@@ -45,13 +46,15 @@ pub struct Candidate {
 pub struct PortDemand {
     /// Host ports by number, and whether they may be shared.
     pub fixed: Vec<(u16, bool)>,
+    /// One port of each.
+    pub ranges: Vec<PortRange>,
     /// How many ports of the node's dynamic range.
     pub dynamic: u16,
 }
 
 impl PortDemand {
     pub fn is_empty(&self) -> bool {
-        self.fixed.is_empty() && self.dynamic == 0
+        self.fixed.is_empty() && self.ranges.is_empty() && self.dynamic == 0
     }
 }
 

@@ -5,25 +5,46 @@ use pannier_model::network::DYNAMIC_PORTS;
 
 use super::demand::PortDemand;
 
-/// The first fixed port that is already held, if any. `usage` counts the operator's reserved ports as held.
+/// The first fixed port that is already held, or else the first port of a range without a free one. `usage` counts the operator's
+/// reserved ports as held.
 pub fn first_collision(usage: &Usage, ports: &PortDemand) -> Option<u16> {
     let taken = |(port, shared): &(u16, bool)| usage.ports.contains(port) || (!shared && usage.shared_ports.contains_key(port));
-    ports.fixed.iter().find(|fixed| taken(fixed)).map(|(port, _)| *port)
+    let fixed = ports.fixed.iter().find(|fixed| taken(fixed)).map(|(port, _)| *port);
+    fixed.or_else(|| choose_in_ranges(usage, ports).err())
 }
 
-/// As many free ports of the dynamic range as the demand asks for; `None` if there are not enough. The search starts at a port that
-/// depends on `salt`, so that a port that was just released is not assigned again at once.
+/// A free port of each range, followed by those of the dynamic range; `None` if there are not enough. The search in the dynamic range
+/// starts at a port that depends on `salt`, so that a port that was just released is not assigned again at once.
 pub fn choose_dynamic(usage: &Usage, ports: &PortDemand, salt: u64) -> Option<Vec<u16>> {
+    let mut chosen = choose_in_ranges(usage, ports).ok()?;
     if ports.dynamic == 0 {
-        return Some(Vec::new());
+        return Some(chosen);
     }
     let wanted = usize::from(ports.dynamic);
     let first = *DYNAMIC_PORTS.start();
     let size = u64::from(*DYNAMIC_PORTS.end() - first) + 1;
-    let is_free = |port: &u16| {
-        !usage.ports.contains(port) && !usage.shared_ports.contains_key(port) && !ports.fixed.iter().any(|(fixed, _)| fixed == port)
-    };
     let candidates = (0..size).map(|step| first + u16::try_from((salt % size + step) % size).unwrap_or(0));
-    let chosen: Vec<u16> = candidates.filter(is_free).take(wanted).collect();
-    (chosen.len() == wanted).then_some(chosen)
+    let mut dynamic: Vec<u16> = candidates.filter(|port| is_free(usage, ports, *port) && !chosen.contains(port)).take(wanted).collect();
+    if dynamic.len() < wanted {
+        return None;
+    }
+    if chosen.is_empty() {
+        return Some(dynamic);
+    }
+    chosen.append(&mut dynamic);
+    Some(chosen)
+}
+
+/// The lowest free port of each range. The error is the first port of a range that has none.
+fn choose_in_ranges(usage: &Usage, ports: &PortDemand) -> Result<Vec<u16>, u16> {
+    let mut chosen = Vec::new();
+    for range in &ports.ranges {
+        let port = range.ports().find(|port| is_free(usage, ports, *port) && !chosen.contains(port)).ok_or(range.first)?;
+        chosen.push(port);
+    }
+    Ok(chosen)
+}
+
+fn is_free(usage: &Usage, ports: &PortDemand, port: u16) -> bool {
+    !usage.ports.contains(&port) && !usage.shared_ports.contains_key(&port) && !ports.fixed.iter().any(|(fixed, _)| *fixed == port)
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::StateView;
 use crate::feasibility::Signature;
+use pannier_model::network::PortRange;
 use pannier_model::{Evaluation, Job, JobType, NumaAffinity, ResourceRequest, TaskGroup, Text, neighbours};
 
 /// Everything that decides whether the next instance of a batch job gets a place.
@@ -20,8 +21,8 @@ struct GroupShape {
     signature: Signature,
     requested: ResourceRequest,
     time_limit: Option<Duration>,
-    /// The static port, and whether it may be shared.
-    ports: Vec<(Option<u16>, bool)>,
+    /// The static port or the range, and whether it may be shared.
+    ports: Vec<(Option<PortRange>, bool)>,
     /// For each task: its cores, where they must be, and the devices near them.
     cores: Vec<(u16, NumaAffinity, Vec<Text>)>,
     /// The access mode, and whether the volume is made on demand.
@@ -60,7 +61,7 @@ impl GroupShape {
             signature: Signature::of(job, group, group.needs_cluster_address() || job.spreads_aliases()),
             requested: group.requested(),
             time_limit: group.max_run_duration,
-            ports: group.ports().map(|port| (port.static_port, port.ignore_collision)).collect(),
+            ports: group.ports().map(|port| (port.declared(), port.ignore_collision)).collect(),
             cores: resources.map(|asked| (asked.cores, asked.numa.affinity, asked.numa.devices.clone())).collect(),
             volumes: group.volumes.values().map(|volume| (volume.access_mode.clone(), volume.create)).collect(),
         }

@@ -321,6 +321,21 @@ fn shared_ports_may_meet_and_others_may_not() {
 }
 
 #[test]
+fn each_instance_gets_a_port_of_the_range() {
+    let mut state = FakeState::new(1);
+    let mut wanted = job("ranged", 3);
+    let mut network = port("rpc", None);
+    let range = pannier_model::network::PortRange::parse("9001-9002");
+    network.ports.push(pannier_model::Port { label: "http".into(), range, ..network.ports[0].clone() });
+    wanted.groups[0].networks = vec![network];
+    let registered = state.register(wanted);
+    let plan = run(&mut state, &registered);
+    let assigned = plan.placements.iter().flat_map(|placement| &placement.runs).flat_map(|run| &run.ports);
+    let numbers: Vec<u16> = assigned.filter(|port| &*port.label == "http").map(|port| port.value).collect();
+    assert_eq!(numbers, [9001, 9002]);
+}
+
+#[test]
 fn dynamic_ports_run_out() {
     let mut state = FakeState::new(1);
     state.edit_node(1, |node| node.resources.reserved_ports = (20_000..=31_998).collect());

@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use pannier_model::host_network;
+use pannier_model::network::PortRange;
 
 use super::{Context, Group, networks};
 use crate::field::{Field, Fields};
-use crate::hcl::{Block, Expression};
+use crate::hcl::{Block, Expression, quoted};
 use crate::project::Port;
 
 /// Each port is a block of the job, and rules in the node's firewall.
@@ -154,12 +155,12 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
     }
     let targets = range(target).filter(|ports| *ports.start() > 0).or_else(|| item.expected(FORMS))?;
     let mut published = if matches!(published, "" | "0") { None } else { Some(range(published).or_else(|| item.expected(FORMS))?) };
+    let mut choices = None;
     if published.as_ref().is_some_and(|ports| ports.len() != targets.len()) {
         if targets.len() > 1 {
             return item.expected("two ranges of the same length");
         }
-        item.warn("the node chooses this port from its own range", "name one port to have a fixed one");
-        published = None;
+        choices = published.take().map(|ports| PortRange { first: (*ports.start()).max(1), last: *ports.end() });
     }
     if group.service.ports.len() + targets.len() > MAX_PORTS {
         item.error(format!("a service can publish {MAX_PORTS} ports"), "use `network_mode: host` for a large range");
@@ -171,6 +172,7 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
             label: String::new(),
             address: address.filter(|address| !(has_one_address && address.is_unspecified())),
             published: published.as_mut().and_then(Iterator::next),
+            range: choices,
             target,
             is_udp,
             is_both: false,
@@ -184,9 +186,8 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
 /// Returns its label. One entry stands for both protocols if they differ in nothing else.
 pub fn add_port(mut port: Port, item: Field<'_>, group: &mut Group<'_>) -> String {
     let ports = &mut group.service.ports;
-    if let Some(known) =
-        ports.iter_mut().find(|known| (known.address, known.published, known.target) == (port.address, port.published, port.target))
-    {
+    let key = |port: &Port| (port.address, port.published, port.range, port.target);
+    if let Some(known) = ports.iter_mut().find(|known| key(known) == key(&port)) {
         known.is_both |= known.is_udp != port.is_udp;
         known.is_udp &= port.is_udp;
         return known.label.clone();
@@ -212,7 +213,7 @@ pub fn finish_ports(context: &Context<'_>, groups: &mut [Group<'_>]) {
     // Each user of a number, with the port and whether that has both protocols.
     let mut taken: BTreeMap<u16, Vec<(String, Port, bool)>> = BTreeMap::new();
     let mut shared = BTreeSet::new();
-    for group in groups.iter().filter(|group| group.count > 0) {
+    for group in groups.iter().filter(|group| group.is_selected && group.count > 0) {
         let name = &group.service.name;
         for (number, port) in group.service.ports.iter().filter_map(|port| Some((port.published?, port))) {
             let (users, is_both) = (taken.entry(number).or_default(), port.is_both || group.is_earlier);
@@ -231,6 +232,8 @@ pub fn finish_ports(context: &Context<'_>, groups: &mut [Group<'_>]) {
         }
     }
     for group in groups {
+        let ranges = group.service.ports.iter().filter_map(|port| Some((port.label.as_str(), quoted(&port.range?.to_string()))));
+        group.network.push_pairs("port_ranges", ranges.collect());
         for (port, place) in group.service.ports.iter().zip(&group.port_places) {
             let mut block = Block::labelled("port", &port.label).at(*place);
             port.published.into_iter().for_each(|number| block.set("static", i64::from(number)));

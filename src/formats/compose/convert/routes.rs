@@ -138,7 +138,16 @@ fn register(name: &str, port: Option<u16>, field: Field<'_>, help: &str, group: 
         {
             Some(port) => port.label.clone(),
             None => network::add_port(
-                Port { label: String::new(), address: None, published, target, is_udp: false, is_both: false, is_for_routes: true },
+                Port {
+                    label: String::new(),
+                    address: None,
+                    published,
+                    range: None,
+                    target,
+                    is_udp: false,
+                    is_both: false,
+                    is_for_routes: true,
+                },
                 field,
                 group,
             ),

@@ -68,6 +68,9 @@ pub fn check(context: &Context<'_>, network: &Fields<'_>) {
             let help = "use IPv4 to reach the node and the outside, and in the cluster network";
             pool.warn("an IPv6 subnet connects only the containers on one node's bridge", help);
             fields.without_effect(&["gateway", "ip_range"], help);
+        } else if let Some(gateway) = fields.get("gateway").filter(|field| !field.is_null()) {
+            let help = "the node answers at both addresses; a rule that names the next hop must take it from `ip route`";
+            gateway.warn("the default route of the containers names the node's bridge, not this gateway", help);
         }
     }
 }

@@ -20,6 +20,12 @@ fn has_route(job: &Job) -> bool {
 }
 
 #[test]
+fn range_for_one_target_limits_a_dynamic_port() {
+    let project = Directory::new("services: {web: {image: web, ports: ['9001-9002:8080']}}").project();
+    assert_eq!(super::group(&project, "web")["Networks"][0]["PortRanges"]["p8080"], "9001-9002");
+}
+
+#[test]
 fn anybody_keeps_a_route_but_only_for_its_address() {
     let deployed = job(&with_address("10.5.0.2"));
     for (address, is_kept) in [("10.5.0.2", true), ("10.5.0.3", false)] {

@@ -232,12 +232,13 @@ static NETWORK: Stanza = Stanza::of(&[
     attribute("mode", Text),
     attribute("hostname", Text),
     attribute("aliases", Texts),
+    attribute("port_ranges", TextMap),
     renamed("mbits", "MBits", Int),
     attribute("device", Text),
 ])
 .with(&[one("dns", "DNS", &DNS), one("cni", "CNI", &CNI), labelled("port", "Ports", "Label", &PORT)])
 .finished_by(Finish::Network)
-.with_own(&["aliases"]);
+.with_own(&["aliases", "port_ranges"]);
 
 static DNS: Stanza = Stanza::of(&[attribute("servers", Texts), attribute("searches", Texts), attribute("options", Texts)]);
 

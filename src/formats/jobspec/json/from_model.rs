@@ -190,6 +190,7 @@ fn network(network: &Network) -> ApiNetwork {
         mode: Some(network.mode.name()),
         hostname: Some(network.hostname.as_deref().unwrap_or_default().to_owned()),
         aliases: list(&network.aliases),
+        port_ranges: port_ranges(&network.ports),
         dns: network.dns.as_ref().map(|dns| ApiDns {
             servers: list(&dns.servers),
             searches: list(&dns.searches),
@@ -199,6 +200,11 @@ fn network(network: &Network) -> ApiNetwork {
         dynamic_ports: ports(false),
         cni: None,
     }
+}
+
+fn port_ranges(ports: &[Port]) -> Option<BTreeMap<String, String>> {
+    let ranges: BTreeMap<_, _> = ports.iter().filter_map(|port| Some((port.label.to_string(), port.range?.to_string()))).collect();
+    (!ranges.is_empty()).then_some(ranges)
 }
 
 fn port_to_api(port: &Port) -> ApiPort {

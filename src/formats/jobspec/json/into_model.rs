@@ -17,7 +17,7 @@ use crate::validate::MAX_PRIORITY;
 use pannier_model::follow_image::{FollowImage, FollowMode};
 use pannier_model::group::{Scaling, VolumeRequest};
 use pannier_model::job::{Parameterized, Periodic};
-use pannier_model::network::Dns;
+use pannier_model::network::{Dns, PortRange};
 use pannier_model::on_requests::OnRequests;
 use pannier_model::task::{Artifact, LogConfig, Template, VolumeMount};
 use pannier_model::{
@@ -286,6 +286,14 @@ fn network(api: ApiNetwork, at: &mut Problems<'_>) -> Network {
     {
         ports.push(port(asked, fixed, at));
     }
+    for (label, written) in api.port_ranges.unwrap_or_default() {
+        let dynamic = ports.iter_mut().find(|port| *port.label == *label && port.static_port.is_none());
+        match (dynamic, PortRange::parse(&written)) {
+            (Some(dynamic), Some(range)) => dynamic.range = Some(range),
+            (None, _) => at.add("port_ranges", format!("the network has no port {label:?} without `static`")),
+            (_, None) => at.add("port_ranges", format!("{written:?} is not a range of ports such as \"9001-9002\"")),
+        }
+    }
     // A reserved port without a number becomes a dynamic one, and is listed with those.
     ports.sort_by_key(|port| port.static_port.is_none());
     let dns = api.dns.map(|dns| Dns { servers: texts(dns.servers), searches: texts(dns.searches), options: texts(dns.options) });
@@ -301,6 +309,7 @@ fn port(api: ApiPort, fixed: bool, at: &mut Problems<'_>) -> Port {
         label: text(api.label),
         host_network: text(api.host_network),
         ignore_collision: api.ignore_collision.unwrap_or_default(),
+        range: None,
     }
 }
 

@@ -252,6 +252,8 @@ api! {
         mode: String,
         hostname: String,
         #[serde(skip_serializing_if = "Option::is_none")] aliases: Vec<String>,
+        /// The host ports that a dynamic port may get, such as `9001-9002`, by its label.
+        #[serde(skip_serializing_if = "Option::is_none")] port_ranges: BTreeMap<String, String>,
         #[serde(rename = "DNS")] dns: ApiDns,
         reserved_ports: Vec<ApiPort>,
         dynamic_ports: Vec<ApiPort>,

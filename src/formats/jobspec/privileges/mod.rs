@@ -84,7 +84,7 @@ pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
                 uses.push(Use { privilege: Privilege::Variable(path.to_string()), place: place("ingress.tls") });
             }
             let label = &routed.service.port_label;
-            if group.ports().any(|port| port.static_port.is_some() && (port.label == *label || is_computed(label))) {
+            if group.ports().any(|port| port.declared().is_some() && (port.label == *label || is_computed(label))) {
                 uses.push(Use { privilege: Privilege::RouteToStaticPort, place: place("port") });
             }
         }

@@ -299,6 +299,7 @@ impl Dice {
             to: dice.pick(&[-1, 0, 8080]),
             host_network: dice.text(),
             ignore_collision: dice.yes(),
+            range: None,
         };
         let mut ports = self.list(|dice| port(dice, true));
         ports.extend(self.list(|dice| port(dice, false)));

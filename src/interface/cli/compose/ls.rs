@@ -7,11 +7,13 @@ use serde::Serialize;
 
 use super::deployed::{self, DeployedProject};
 use super::service_state::{State, has_ended, is_paused, is_unreachable};
-use super::{ProjectFlags, ps};
+use super::target::unless_denied;
+use super::{ProjectFlags, history, ps};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
-use crate::output::{print_bytes, show};
+use crate::output::{note, print_bytes, show};
 use crate::table::{Cell, Table};
+use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
 
 /// List the projects that have running containers
@@ -41,8 +43,8 @@ struct Listed {
     name: String,
     /// Such as `exited(1), running(2)`.
     status: String,
-    /// Always empty, because the cluster does not know the files.
-    config_files: &'static str,
+    /// Relative to the project's directory, and separated by commas. Empty for a project without releases.
+    config_files: String,
 }
 
 impl LsArgs {
@@ -52,7 +54,7 @@ impl LsArgs {
         for job in deployed::all_jobs(&session.client).await?.into_iter().filter(|job| !job.stop) {
             projects.entry(job.json()["Meta"][Project::META_KEY].as_str().unwrap_or_default().to_owned()).or_default().push(job);
         }
-        let (mut listed, mut table) = (Vec::new(), Table::new(["Name", "Status"]));
+        let (mut listed, mut table) = (Vec::new(), Table::new(["Name", "Status", "Config files"]));
         for (name, jobs) in projects.into_iter().filter(|(name, _)| self.filter.as_ref().is_none_or(|text| name.contains(text))) {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             let project = DeployedProject { name, jobs };
@@ -63,15 +65,30 @@ impl LsArgs {
             }
             if self.all || !counts.is_empty() {
                 let status = counts.iter().map(|(state, count)| format!("{state}({count})")).collect::<Vec<_>>().join(", ");
-                table.row([project.name.as_str(), &status].map(Cell::from));
-                listed.push(Listed { name: project.name, status, config_files: "" });
+                let config_files = unless_denied(files(&session.client, &project.name).await)?;
+                table.row([project.name.as_str(), &status, &config_files].map(Cell::from));
+                listed.push(Listed { name: project.name, status, config_files });
             }
         }
         if self.quiet {
             print_bytes(listed.iter().flat_map(|project| [project.name.as_str(), "\n"]).collect::<String>().as_bytes())?;
         } else {
             show(self.format.is_json(), &listed, || table.render_or("No project runs", session.style))?;
+            if listed.iter().any(|project| !project.config_files.is_empty()) {
+                note("The names of the files are relative to the directory from which each project was deployed.");
+            }
         }
         Ok(Exit::Ok)
     }
+}
+
+/// The files of the release that runs.
+async fn files(client: &Client, project: &str) -> Result<String, ClientError> {
+    let Some(status) = history::status(client, project).await? else { return Ok(String::new()) };
+    let Some(number) = status.current_release else { return Ok(String::new()) };
+    let release = match status.latest_release {
+        Some(latest) if latest.number == number => latest,
+        _ => client.release(project, number).await?,
+    };
+    Ok(release.files.iter().map(|file| file.name.as_str()).collect::<Vec<_>>().join(","))
 }

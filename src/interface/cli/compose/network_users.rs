@@ -1,4 +1,4 @@
-//! Finds the jobs that have joined a network of a project from outside.
+//! Finds the other jobs in the networks of a project.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use super::deployed::{self, DeployedProject, items, name_of};
 use super::target::unless_denied;
+use crate::output::note;
+use crate::style::printable;
 use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
 use pannier_model::Job;
@@ -46,6 +48,22 @@ pub async fn find(
         }
     }
     Ok(users)
+}
+
+/// A network exists while it has members, so a wrong name would give the project a network of its own.
+pub async fn warn_of_unused(client: &Client, project: &Project) -> Result<(), ClientError> {
+    if project.external_networks.is_empty() {
+        return Ok(());
+    }
+    let jobs = unless_denied(deployed::all_jobs(client).await)?;
+    let others = jobs.iter().filter(|job| !job.stop && job.json()["Meta"][Project::META_KEY] != project.name.as_str());
+    let used: BTreeSet<String> = others.flat_map(|job| items(job.json(), "TaskGroups")).flat_map(networks_of).collect();
+    for name in project.external_networks.iter().filter(|name| !used.contains(*name)) {
+        note(&printable(&format!(
+            "warning: no other project is in the external network {name:?}. Unlike in Docker, it need not exist first: check its name."
+        )));
+    }
+    Ok(())
 }
 
 fn networks_of(group: &Value) -> Vec<String> {

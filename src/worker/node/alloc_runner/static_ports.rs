@@ -47,7 +47,7 @@ fn is_static_and_public(group: &TaskGroup, port: &AssignedPort) -> bool {
     let Some(wanted) = group.ports().find(|wanted| wanted.label == port.label) else {
         return false;
     };
-    if wanted.static_port.is_none() || group.has_port_on(&port.label, host_network::CLUSTER) {
+    if wanted.declared().is_none() || group.has_port_on(&port.label, host_network::CLUSTER) {
         return false;
     }
     let is_default = matches!(&*wanted.host_network, "" | "default");

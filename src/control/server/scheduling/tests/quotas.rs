@@ -85,7 +85,7 @@ fn changed(mut job: Job) -> Job {
 }
 
 fn with_static_port(mut job: Job) -> Job {
-    let port = Port { label: "http".into(), static_port: Some(80), to: 0, host_network: "".into(), ignore_collision: false };
+    let port = Port { label: "http".into(), static_port: Some(80), to: 0, host_network: "".into(), ignore_collision: false, range: None };
     job.groups[0].networks.push(Network { ports: vec![port], ..Network::default() });
     job
 }

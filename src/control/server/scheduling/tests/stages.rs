@@ -55,7 +55,8 @@ impl Fleet {
         job.constraints.push(Constraint { left: "".into(), operand: Operand::DistinctHosts, right: "".into() });
         job.staging = Some(Arc::new(Staging { stages, windows: windows.iter().map(|text| (*text).into()).collect() }));
         // A new instance can then start only after the old one has ended.
-        let port = Port { label: "http".into(), static_port: Some(80), to: 0, host_network: "".into(), ignore_collision: false };
+        let port =
+            Port { label: "http".into(), static_port: Some(80), to: 0, host_network: "".into(), ignore_collision: false, range: None };
         job.groups[0].networks = vec![Network { ports: vec![port], ..Network::default() }];
         job.release = Some(Arc::default());
         job.submitter = Some(Arc::new(pannier_model::actor::ActorKind::Anonymous.into()));

@@ -186,10 +186,10 @@ impl Check<'_> {
         let is_separated = *mode == NetworkMode::Bridge && group.container_networks().next().is_some();
         let are_own = group.container_networks().all(|joined| joined.is_public_only && self.is_own(joined.name, '_'));
         self.require(is_separated && are_own, "join other networks");
-        for Port { static_port, label: _, to: _, host_network, ignore_collision: _ } in ports {
+        for Port { static_port, label: _, to: _, host_network, ignore_collision: _, range } in ports {
             let is_for_routes = matches!(&**host_network, "" | "default" | pannier_model::host_network::CLUSTER);
             self.require(is_for_routes, "choose the addresses of a port");
-            self.require(static_port.is_none(), "publish a fixed port");
+            self.require(static_port.is_none() && range.is_none(), "publish a fixed port");
         }
     }
 

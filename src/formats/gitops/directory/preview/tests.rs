@@ -73,8 +73,14 @@ fn forward_auth_names_only_an_own_or_shared_service() {
 #[test]
 fn a_port_at_all_addresses_is_refused() {
     let mut job = job(&branch("ports: ['80:80']", &[]));
-    let port =
-        pannier_model::Port { label: "open".into(), static_port: None, to: 80, host_network: "@all".into(), ignore_collision: false };
+    let port = pannier_model::Port {
+        label: "open".into(),
+        static_port: None,
+        to: 80,
+        host_network: "@all".into(),
+        ignore_collision: false,
+        range: None,
+    };
     job.groups[0].networks[0].ports.push(port);
     let problems = allowed::problems(&preview(), None, &job);
     assert!(problems.iter().any(|problem| problem.what.starts_with("choose the addresses of a port")));
