@@ -314,6 +314,15 @@ fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
     fs::write(project.join("web/Recipe"), dockerfile.replace("$WORD", "two")).unwrap();
     succeeded(&crash::output(&mut compose("two", &["up", "-d"])));
     assert!(word().contains("WORD=one"));
+    let new_machine = agent.dir.path().join("new-storage.conf");
+    fs::write(&new_machine, fs::read_to_string(&storage).unwrap().replace("/graph\"", "/new-graph\"").replace("/run\"", "/new-run\""))
+        .unwrap();
+    succeeded(&crash::output(compose("two", &["up", "-d"]).env("CONTAINERS_STORAGE_CONF", &new_machine)));
+    assert!(word().contains("WORD=two"));
+    succeeded(&crash::output(&mut compose("", &["rollback"])));
+    succeeded(&crash::output(&mut compose("two", &["up", "-d", "--no-build"])));
+    assert!(word().contains("WORD=one"));
+    assert!(succeeded(&crash::output(&mut compose("two", &["run", "-T", "--build", "web", "/busybox", "env"]))).contains("WORD=two"));
     succeeded(&crash::output(&mut compose("two", &["up", "-d", "--build"])));
     assert!(word().contains("WORD=two"));
 

@@ -29,6 +29,7 @@ mod projects;
 mod repository;
 #[cfg(test)]
 mod tests;
+mod unbuilt;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,7 +12,7 @@ use super::content::{self, Content, Loaded};
 use super::decision::{Decision, Facts, Planned, awaited_successor, next_failure};
 use super::head::HeadFinder;
 use super::writer::Writer;
-use super::{Caller, Context, Failure, credentials, current, previews, shortened};
+use super::{Caller, Context, Failure, credentials, current, previews, shortened, unbuilt};
 use pannier_auth::Principal;
 use pannier_gitops::git::GitError;
 use pannier_gitops::plan::{Kind, RemovedJob};
@@ -279,7 +279,8 @@ impl Poller {
             status.applied =
                 Some(AppliedCommit { id: id.clone(), subject, author, committed_at: commit.time, applied_at: Timestamp::now() });
         }
-        Ok(())
+        let state = self.context.server.store().load();
+        status.applied.as_ref().map_or(Ok(()), |applied| unbuilt::require_built(&state, &source.name, directory, applied))
     }
 
     /// Writes nothing if the source has this status.

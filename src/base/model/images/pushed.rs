@@ -36,6 +36,9 @@ pub struct PushedImage {
     pub kept_until: Timestamp,
     pub create_index: u64,
     pub modify_index: u64,
+    /// It was built for a service of a Compose project. A rollback that undoes it then also takes its name back.
+    #[serde(default)]
+    pub is_built: bool,
 }
 
 /// A node or a server that has a copy, or is to get one.
@@ -80,6 +83,9 @@ impl Targets {
 }
 
 impl PushedImage {
+    /// The format level of [`Self::is_built`].
+    pub const BUILT_SINCE: u32 = 18;
+
     /// Whether all its copies are being removed. Jobs can no longer use it.
     pub fn is_removed(&self) -> bool {
         self.names.is_empty() && self.holders.iter().all(|holder| holder.status == CopyStatus::Removing)

@@ -36,6 +36,7 @@ impl Object for PushedImage {
             kept_until: Timestamp(6),
             create_index: 0,
             modify_index: 0,
+            is_built: false,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod containers;
 mod controller;
+mod image_names;
 mod records;
 mod routes;
 mod starts;

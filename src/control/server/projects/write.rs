@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tracing::{info, warn};
 
-use super::{is_race, records};
+use super::{image_names, is_race, records};
 use crate::jobs::has_handlers;
 use crate::{Registered, Server, ServerError, check_registration, request_id};
 use pannier_model::actor::{Actor, ActorKind};
@@ -76,9 +76,10 @@ impl Server {
             writes.forgotten.iter().map(|old| Write::<ProjectRelease>::delete((key.clone(), old.number)).if_index(Some(old.modify_index)));
         let puts = writes.releases.iter().map(|release| Write::put(release.clone()).if_index(Some(release.modify_index)));
         let jobs: Vec<JobChange> = writes.jobs.iter().map(|write| self.job_change(&state, key, write, at)).collect::<Result<_, _>>()?;
+        let names = image_names::take_back(&state, &reverted_jobs(writes, &jobs));
         Ok(Box::new(ProjectChange {
             project: key.clone(),
-            releases: deletions.chain(puts).map(AnyWrite::from).chain(records::update(&state, key, &jobs)).collect(),
+            releases: deletions.chain(puts).map(AnyWrite::from).chain(records::update(&state, key, &jobs)).chain(names).collect(),
             variables,
             jobs,
             submitter: submitter(&state, key, writes),
@@ -188,6 +189,17 @@ fn replace_readers_of_other_items(state: &State, job: &mut Job) {
             group.set_variable_mark(0);
         }
     }
+}
+
+/// `changes` has one entry for each job of `writes`.
+fn reverted_jobs<'a>(writes: &Writes, changes: &'a [JobChange]) -> Vec<&'a Job> {
+    let mut jobs = Vec::new();
+    for (write, change) in writes.jobs.iter().zip(changes) {
+        if let (JobAction::Revert(_), NextVersion::Specification(job, _)) = (&write.action, &change.version) {
+            jobs.push(&**job);
+        }
+    }
+    jobs
 }
 
 fn is_automatic(writes: &Writes) -> bool {

@@ -13,8 +13,6 @@ const ACTIONS: [(&str, WatchAction); 5] = [
     ("sync+exec", WatchAction::SyncExec),
     ("rebuild", WatchAction::Rebuild),
 ];
-/// Images that store data in a `VOLUME`.
-const DATABASES: &str = "postgres postgresql postgis pgvector timescaledb mysql mariadb mongo mongodb couchdb cassandra neo4j influxdb";
 
 pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_>) {
     let platform = service.text("platform");
@@ -113,16 +111,6 @@ pub fn keep_files(context: &Context<'_>, group: &mut Group<'_>) {
     if one_off.is_some_and(|one_off| one_off.is_attached) {
         group.config.set("wait_for_exec", true);
         group.task.set("kill_signal", "SIGKILL");
-    }
-}
-
-pub fn warn_of_database(service: &Fields<'_>, group: &Group<'_>) {
-    let name = group.service.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next()).unwrap_or_default();
-    let has_path = group.storage.iter().any(|storage| matches!(storage.kind, crate::StorageKind::Path(_)));
-    let has_storage = !group.volumes.is_empty() || has_path;
-    if !has_storage && !group.service.runs_once && !group.role.is_scheduled && DATABASES.split(' ').any(|known| known == name) {
-        let message = format!("the database {:?} has no volume, so its data is lost at `down` and with its node", group.service.name);
-        service.parent.warn(message, "mount a named volume at its data directory");
     }
 }
 

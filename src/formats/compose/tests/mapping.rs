@@ -49,9 +49,7 @@ services:
     for key in ["keep_rootfs", "keep_volumes", "stop_on_success"] {
         assert_eq!(json!(["db", "seed"].map(|name| task(&project, name)["Config"][key].clone())), json!([true, true]), "{key}");
     }
-    let shown = warnings(&project);
-    assert!(shown.contains("\"db\" has no volume") && shown.contains("\"seed\" has no volume"), "{shown}");
-    assert_eq!(project.warnings.len(), 2);
+    assert!(project.warnings.is_empty(), "{}", warnings(&project));
 }
 
 #[test]

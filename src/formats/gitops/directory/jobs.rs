@@ -15,6 +15,7 @@ use pannier_compose::{Confinement, Jobspec, Project};
 use pannier_config::{Diagnostic, Severity};
 use pannier_jobspec::json::shape::{is_api_job, json_names_node_pool, names_node_pool};
 use pannier_jobspec::{Input, Parsed, VariableSources};
+use pannier_model::pushed_image::short_name;
 
 /// A longer source is not stored with the job.
 const MAX_SOURCE_BYTES: usize = 1_000_000;
@@ -103,6 +104,8 @@ impl Reader<'_> {
             let message = format!("only `pannier compose up` builds images, so the nodes must be able to get {}", service.image);
             reading.problems.push(Diagnostic::without_position(Severity::Warning, "apply", &candidate.name, message));
         }
+        let built = services.iter().filter(|service| service.build.is_some() && short_name(&service.image).ends_with(":latest"));
+        let built_services: Vec<String> = built.map(|service| service.name.clone()).collect();
         let checkout = self.files.root.to_str().filter(|_| self.options.shell.is_none());
         let fixed = |text: &str| checkout.map_or_else(|| text.to_owned(), |checkout| text.replace(checkout, FIXED_ROOT));
         // The job of the global services goes first, because the other one may depend on it.
@@ -124,6 +127,7 @@ impl Reader<'_> {
             }
             object.digest = Sha256::new_with_prefix(&text).chain_update(json!(object.content.variables).to_string()).finalize().into();
             object.definition = Some(Arc::clone(&definition));
+            object.built_services.clone_from(&built_services);
             reading.objects.push(object);
         }
     }

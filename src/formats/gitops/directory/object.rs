@@ -29,13 +29,26 @@ pub struct Object {
     pub(super) parsed: Option<Box<Parsed>>,
     /// Of the Compose project that has given this job. The positions in `parsed` are then not those of `file`.
     pub(crate) definition: Option<Arc<Definition>>,
+    /// The services of that project that have `build`, and no tag that says which version of their image is to run.
+    pub built_services: Vec<String>,
 }
 
 impl Object {
     /// An object without a parsed job.
     pub fn new(content: ApplyObject, digest: [u8; 32]) -> Self {
         let (kind, file) = (content.kind, content.file.clone());
-        Self { kind, file, job: None, digest, content, submission: Value::Null, reported: Vec::new(), parsed: None, definition: None }
+        Self {
+            kind,
+            file,
+            job: None,
+            digest,
+            content,
+            submission: Value::Null,
+            reported: Vec::new(),
+            parsed: None,
+            definition: None,
+            built_services: Vec::new(),
+        }
     }
 
     /// An object that is no job. A policy has the name of its file, up to the first dot.

@@ -35,7 +35,8 @@ pub async fn target(call: Call) -> HandlerResult {
 
 pub async fn record(call: Call) -> HandlerResult {
     let (state, request) = (call.api.server.store().load(), call.json::<ImagePushRequest>()?);
-    let image = checked(&call, &state, &request)?;
+    let mut image = checked(&call, &state, &request)?;
+    image.is_built = request.built && call.api.cluster.require_level(PushedImage::BUILT_SINCE).await.is_ok();
     let node = request.node_id.parse::<NodeId>().ok().filter(|id| call.api.server.image_holders(&state).is_ready(*id));
     let node = node.ok_or_else(|| ApiError::bad_request("NodeID must be the id of the ready node that has received the image"))?;
     call.api.server.submit(Command::WriteObjects { writes: writes(&state, image, node) }).await?;
@@ -55,6 +56,7 @@ fn writes(state: &State, mut image: PushedImage, node: NodeId) -> Vec<AnyWrite> 
         image.names = before.names.iter().chain(&image.names).cloned().collect::<BTreeSet<_>>().into_iter().collect();
         image.holders = before.holders.iter().filter(|holder| holder.node != node).cloned().collect();
         (image.size, image.modify_index) = (before.size, before.modify_index);
+        image.is_built |= before.is_built;
     }
     // The leader asks the node, which checks that it has all parts.
     image.holders.push(Holder { node, status: CopyStatus::Copying });

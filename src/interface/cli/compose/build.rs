@@ -4,20 +4,22 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::OnceLock;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 
-use super::ProjectFlags;
 use super::deployed::DeployedProject;
-use super::image_nodes::{ImageNodes, Pulled, is_denied, pushed_names};
+use super::image_nodes::{ImageNodes, Pulled, is_denied, pushed_ids};
 use super::pull::{IS_PUSHED, Pull, defaults_of, has_registry, with_steps};
+use super::{ProjectFlags, flags, temporary_job};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::images::{Builder, checked_name, upload};
 use crate::output::note;
+use pannier_client::Client;
 use pannier_compose::{Defaults, Project, PullPolicy, Service};
-use pannier_model::pushed_image::short_name;
+use pannier_model::pushed_image::{PushedImage, short_name};
 
 /// Build the images of services with your docker, podman or buildah, and push them to the cluster
 #[derive(Args)]
@@ -64,17 +66,13 @@ pub struct BuildArgs {
 impl BuildArgs {
     pub async fn run(self) -> Outcome {
         let project = self.project.outline(&self.connection.open()?.client, &self.services).await?;
-        if let Some(name) = self.services.iter().find(|name| project.service(name).is_none_or(|service| service.build.is_none()))
-            && !self.with_dependencies
-        {
-            bail!("project {:?} has no service {name:?} with `build`", project.name);
-        }
+        flags::require_services(&project, self.services.iter())?;
         let named =
             if self.with_dependencies { project.with_dependencies(&self.services) } else { self.services.iter().cloned().collect() };
         let is_named = |service: &&Service| named.is_empty() || named.contains(&service.name);
         let services: Vec<&Service> = project.services.iter().filter(|service| service.build.is_some()).filter(is_named).collect();
         if services.is_empty() {
-            note("No service has `build`.");
+            note(if named.is_empty() { "No service has `build`." } else { "None of these services has `build`." });
         }
         let mut flags: Vec<&str> = self.build_arg.iter().flat_map(|argument| ["--build-arg", argument.as_str()]).collect();
         flags.extend(self.no_cache.then_some("--no-cache").into_iter().chain(self.pull.then_some("--pull")));
@@ -93,7 +91,7 @@ impl BuildArgs {
 /// Which images `up` builds and pulls.
 #[derive(Args, Default)]
 pub struct BuildFlags {
-    /// Build all images [default: those that the cluster does not have]
+    /// Build all images [default: those that this machine's builder does not have as the cluster has them]
     #[arg(long)]
     pub build: bool,
     /// Build no image
@@ -104,52 +102,114 @@ pub struct BuildFlags {
     pub pull: Pull,
 }
 
+/// An image that was built for one command. The service's own name still stands for the released image.
+pub struct TemporaryImage {
+    /// Its name in the cluster, which the caller deletes.
+    pub name: String,
+    /// What the job of the command runs.
+    pub pinned_name: String,
+}
+
 impl BuildFlags {
     /// Pulls or builds the images of the services with `build`, and applies `--pull` to the others.
     pub async fn provide_images(&self, session: &Session, project: &Project, names: &BTreeSet<String>) -> anyhow::Result<()> {
+        let services = Box::pin(self.services_to_build(&session.client, project, names, false)).await?;
+        Box::pin(build(session, &services.iter().collect::<Vec<_>>(), &[])).await
+    }
+
+    /// The same for the container of `run`. It is no release, so it does not replace an image that the cluster has.
+    pub async fn provide_for_command(&self, session: &Session, project: &Project, service: &str) -> anyhow::Result<Option<TemporaryImage>> {
+        let (client, names) = (&session.client, BTreeSet::from([service.to_owned()]));
+        let Some(service) = Box::pin(self.services_to_build(client, project, &names, false)).await?.pop() else { return Ok(None) };
+        let own_name = checked_name(&service.image)?;
+        if !pushed_ids(client).await?.contains_key(&own_name) {
+            Box::pin(build(session, &[&service], &[])).await?;
+            return Ok(None);
+        }
+        let builder = require_builder(&service)?;
+        build_service(&builder, &service, &[])?;
+        let repository = own_name.rsplit_once(':').map_or(own_name.as_str(), |(repository, _)| repository);
+        let name = temporary_job::new_id(&format!("{repository}:run-"));
+        let id = Box::pin(push(client, &builder, &service.image, name.clone())).await?;
+        let pinned_name = PushedImage { id: id.as_str().into(), ..PushedImage::default() }.pinned_name(&own_name);
+        Ok(Some(TemporaryImage { name, pinned_name }))
+    }
+
+    /// Says which images [`Self::provide_images`] would build, and fails if it could not.
+    pub async fn show_builds(&self, client: &Client, project: &Project, names: &BTreeSet<String>) -> anyhow::Result<()> {
+        for service in Box::pin(self.services_to_build(client, project, names, true)).await? {
+            require_builder(&service)?;
+            ensure!(can_be_built(&service), "cannot build service {:?}: its context has no Dockerfile", service.name);
+            note(&format!("Would build {}. A new image would also replace its containers.", service.name));
+        }
+        if self.pull.may_renew(project) {
+            note("A dry run pulls no image. A new image would also replace its services.");
+        }
+        Ok(())
+    }
+
+    /// The services among `names` whose images have to be built. Unless it is a dry run, it pulls the images that the policies ask for.
+    pub async fn services_to_build(
+        &self,
+        client: &Client,
+        project: &Project,
+        names: &BTreeSet<String>,
+        is_dry_run: bool,
+    ) -> anyhow::Result<Vec<Service>> {
         let selected = with_steps(project.services.iter().filter(|service| names.contains(&service.name)));
         let (buildable, others): (Vec<&Service>, Vec<&Service>) = selected.iter().partition(|service| service.build.is_some());
         if buildable.is_empty() && self.pull == Pull::Policy {
-            return Ok(());
+            return Ok(Vec::new());
         }
-        let client = &session.client;
         let deployed = DeployedProject::find(client, &project.name).await?;
         let defaults = Box::pin(defaults_of(client, project, &deployed)).await?;
         let containers = deployed.existing(client, &[]).await?;
         let nodes = ImageNodes { client, containers: &containers, is_quiet: false };
-        let mut provided = pushed_names(client).await?;
-        let mut to_build = Vec::new();
+        let pushed = pushed_ids(client).await?;
+        let builder: OnceLock<Option<Builder>> = OnceLock::new();
+        let (mut to_build, mut unbuilt) = (Vec::new(), Vec::new());
         for &service in &buildable {
             let policy = self.pull.policy_of(service, defaults);
             let is_pullable = has_registry(service, project, defaults);
             let needs_build = if self.build || (policy == PullPolicy::Build && !self.no_build) {
                 true
-            } else if provided.contains(&short_name(&service.image)) {
+            } else if let Some(id) = pushed.get(&short_name(&service.image)) {
                 if is_pullable && matches!(policy, PullPolicy::Always | PullPolicy::Every(_)) {
                     note(&format!("warning: {} is not pulled: {IS_PUSHED}", service.image));
                 }
-                false
+                let lacks_image = |builder: &Builder| !builder.has_as(&service.image, id);
+                !self.no_build && can_be_built(service) && builder.get_or_init(preferred_builder).as_ref().is_some_and(lacks_image)
+            } else if is_pullable && is_dry_run {
+                matches!(policy, PullPolicy::Never | PullPolicy::Build) && nodes.have(&service.image).await != Some(true)
             } else {
                 !is_pullable || !Box::pin(is_available(&nodes, service, policy)).await?
             };
             if needs_build {
-                to_build.push(service);
+                to_build.push(service.clone());
+            } else {
+                unbuilt.push(service);
             }
         }
+        let mut provided: BTreeSet<String> = pushed.into_keys().collect();
         provided.extend(buildable.iter().map(|service| short_name(&service.image)));
         for service in others {
-            if provided.insert(short_name(&service.image)) {
+            if !is_dry_run && provided.insert(short_name(&service.image)) {
                 Box::pin(self.apply_pull_flag(&nodes, service, defaults)).await?;
             }
         }
-        if !self.no_build {
-            return Box::pin(build(session, &to_build, &[])).await;
+        if self.no_build {
+            // A name that the file gives may exist in a registry.
+            return match to_build.iter().find(|service| service.is_only_built(&project.name) || self.pull == Pull::Never) {
+                Some(service) => bail!("the cluster has no image for service {:?}; `pannier compose build` makes it", service.name),
+                None => Ok(Vec::new()),
+            };
         }
-        // A name that the file gives may exist in a registry.
-        match to_build.iter().find(|service| service.is_only_built(&project.name) || self.pull == Pull::Never) {
-            Some(service) => bail!("the cluster has no image for service {:?}; `pannier compose build` makes it", service.name),
-            None => Ok(()),
+        unbuilt.retain(|service| to_build.iter().all(|built| built.image != service.image));
+        if !unbuilt.is_empty() {
+            let names: Vec<&str> = unbuilt.iter().map(|service| service.name.as_str()).collect();
+            note(&format!("Using the existing image of {}; --build builds it from the files here.", names.join(", ")));
         }
+        Ok(to_build)
     }
 
     /// The flag is no part of the job, because it would replace the containers. So `never` is refused where a node would pull.
@@ -214,28 +274,47 @@ pub fn can_be_built(service: &Service) -> bool {
 /// Builds all images before it pushes the first, so that a failed build changes nothing. `flags` are for the builder.
 pub async fn build(session: &Session, services: &[&Service], flags: &[&str]) -> anyhow::Result<()> {
     let Some(first) = services.first() else { return Ok(()) };
-    let builder = Builder::installed().into_iter().next().with_context(|| {
-        format!(
-            "service {:?} has `build`, which needs docker, podman or buildah on this machine. Install one, or build the image \
-             elsewhere and send it with `pannier image push -name {} ARCHIVE`",
-            first.name, first.image
-        )
-    })?;
+    let builder = require_builder(first)?;
     let mut built: Vec<(&str, String)> = Vec::new();
     for service in services {
-        let context = || format!("cannot build service {:?}", service.name);
-        let name = checked_name(&service.image).with_context(context)?;
+        let name = checked_name(&service.image).with_context(|| format!("cannot build service {:?}", service.name))?;
         // Several services can share an image.
-        if let Some(build) = service.build.as_ref().filter(|_| built.iter().all(|(_, other)| *other != name)) {
-            note(&format!("Building {}", service.name));
-            builder.build(build, &service.image, flags).with_context(context)?;
+        if built.iter().all(|(_, other)| *other != name) {
+            build_service(&builder, service, flags)?;
             built.push((service.image.as_str(), name));
         }
     }
     for (image, name) in built {
-        let names = [name];
-        let pushed = Box::pin(upload::push(&session.client, &builder.export(image)?, &names, false)).await;
-        note(&pushed.with_context(|| format!("cannot push {image}"))?.summary(&names));
+        Box::pin(push(&session.client, &builder, image, name)).await?;
     }
     Ok(())
+}
+
+fn preferred_builder() -> Option<Builder> {
+    Builder::installed().into_iter().next()
+}
+
+fn require_builder(service: &Service) -> anyhow::Result<Builder> {
+    preferred_builder().with_context(|| {
+        format!(
+            "service {:?} has `build`, which needs docker, podman or buildah on this machine. Install one, or build the image \
+             elsewhere and send it with `pannier image push -name {} ARCHIVE`",
+            service.name, service.image
+        )
+    })
+}
+
+fn build_service(builder: &Builder, service: &Service, flags: &[&str]) -> anyhow::Result<()> {
+    let Some(build) = &service.build else { return Ok(()) };
+    note(&format!("Building {}", service.name));
+    builder.build(build, &service.image, flags).with_context(|| format!("cannot build service {:?}", service.name))
+}
+
+/// Pushes the builder's `image` as `name`, and returns its id.
+async fn push(client: &Client, builder: &Builder, image: &str, name: String) -> anyhow::Result<String> {
+    let names = [name];
+    let pushed = Box::pin(upload::push_built(client, &builder.export(image)?, &names)).await;
+    let pushed = pushed.with_context(|| format!("cannot push {image}"))?;
+    note(&pushed.summary(&names));
+    Ok(pushed.image.id)
 }

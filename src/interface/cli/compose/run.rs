@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Args;
 
-use super::build::BuildFlags;
+use super::build::{BuildFlags, TemporaryImage};
 use super::deployed::{self, DeployedProject, is_running};
 use super::exec::parse_variable;
 use super::interrupts::Interrupts;
@@ -16,9 +16,9 @@ use crate::allocations::channel::RemoteTask;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::{note, print};
-use pannier_client::Client;
+use pannier_client::{Client, ClientError};
 use pannier_compose::{OneOff, Options, Project, Variable};
-use pannier_model::{Constraint, Job, Operand};
+use pannier_model::{ConfigValue, Constraint, Job, Operand};
 use pannier_wire::types::job::JobRegisterRequest;
 use pannier_wire::types::project::ReleaseRequest;
 use pannier_wire::types::status::RefusalCode;
@@ -109,6 +109,14 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
+async fn delete_image(client: &Client, name: &str) -> Result<(), ClientError> {
+    match client.delete_pushed_image(name).await {
+        // The leader has just recorded a copy.
+        Err(ClientError::Status { code: 409, .. }) => client.delete_pushed_image(name).await,
+        deleted => deleted,
+    }
+}
+
 impl RunArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
@@ -132,8 +140,21 @@ impl RunArgs {
         if !have_started {
             return Ok(Exit::Interrupted);
         }
-        let starting = Box::pin(self.start(&session, &name, &id, outline.is_some()));
-        let outcome = match interrupts.until_first(starting).await {
+        let mut image = None;
+        if let Some(outline) = &outline {
+            let providing = Box::pin(self.images.provide_for_command(&session, outline, &self.service));
+            let Some(provided) = interrupts.until_first(providing).await else { return Ok(Exit::Interrupted) };
+            image = provided?;
+        }
+        let starting = Box::pin(self.start(&session, &name, &id, outline.is_some(), image.as_ref()));
+        let started = interrupts.until_first(starting).await;
+        // The cluster keeps the image as long as the job exists.
+        if let Some(TemporaryImage { name, .. }) = &image
+            && let Some(Err(error)) = interrupts.until_second(Box::pin(delete_image(&session.client, name))).await
+        {
+            note(&format!("The name {name} could not be removed; `pannier image delete {name}` does that: {error}"));
+        }
+        let outcome = match started {
             None => Ok(Exit::Interrupted),
             Some(Err(error)) => Err(error),
             Some(Ok(_)) if self.detach => print(&id).map(|()| Exit::Ok).map_err(anyhow::Error::from),
@@ -162,8 +183,7 @@ impl RunArgs {
                 note(&format!("{0} keeps its deployed image; `pannier compose up -d --build {0}` replaces it.", service.name));
             }
         }
-        let built = needed.missing.iter().chain(named).cloned().collect();
-        if interrupts.until_first(Box::pin(self.images.provide_images(session, outline, &built))).await.transpose()?.is_none() {
+        if interrupts.until_first(Box::pin(self.images.provide_images(session, outline, &needed.missing))).await.transpose()?.is_none() {
             return Ok(false);
         }
         Box::pin(needed.start(self.project.options(named)?, interrupts)).await
@@ -190,7 +210,14 @@ impl RunArgs {
         Box::pin(needed::start_deployed(session, &project, goal, interrupts)).await
     }
 
-    async fn start(&self, session: &Session, name: &str, id: &str, has_files: bool) -> anyhow::Result<RemoteTask> {
+    async fn start(
+        &self,
+        session: &Session,
+        name: &str,
+        id: &str,
+        has_files: bool,
+        image: Option<&TemporaryImage>,
+    ) -> anyhow::Result<RemoteTask> {
         let client = &session.client;
         let deployed = DeployedProject::find(client, name).await?;
         let one_off = OneOff {
@@ -215,6 +242,9 @@ impl RunArgs {
             true => Box::pin(self.job_from_files(client, &deployed, one_off)).await?,
             false => Box::pin(deployed_command::job(client, &deployed, &one_off)).await?,
         };
+        if let Some(image) = image {
+            self.set_image(&mut job, &image.pinned_name);
+        }
         let is_spread = |name: &str| deployed.groups().any(|group| group["Name"] == name && group["AnyNode"] == true);
         let rows = deployed.existing(client, &[]).await?;
         if let Some(row) = rows.iter().find(|row| is_running(row) && row.job_id == name && !is_spread(&row.task_group)) {
@@ -234,6 +264,14 @@ impl RunArgs {
         }
         let request = JobRegisterRequest { job: pannier_jobspec::json::job_to_value(&job), ..JobRegisterRequest::default() };
         Box::pin(temporary_job::start(session, request, &variables)).await
+    }
+
+    fn set_image(&self, job: &mut Job, image: &str) {
+        for task in job.groups.iter_mut().flat_map(|group| &mut group.tasks).filter(|task| *task.name == *self.service) {
+            if let ConfigValue::Map(config) = &mut task.config {
+                config.insert("image".to_owned(), ConfigValue::String(image.to_owned()));
+            }
+        }
     }
 
     async fn job_from_files(&self, client: &Client, deployed: &DeployedProject, one_off: OneOff) -> anyhow::Result<(Job, Vec<Variable>)> {

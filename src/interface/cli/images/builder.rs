@@ -127,8 +127,28 @@ impl Builder {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        let inspect: &[&str] = if self.kind == Kind::Buildah { &["inspect", "--type=image"] } else { &["image", "inspect"] };
-        Command::new(&self.program).args(inspect).arg(name).output().is_ok_and(|output| output.status.success())
+        self.inspected_id(name).is_some()
+    }
+
+    /// Whether the builder's image `name` is the one whose configuration has the digest `id`.
+    pub fn has_as(&self, name: &str, id: &str) -> bool {
+        let Some(own) = self.inspected_id(name).filter(|own| !own.is_empty()) else { return false };
+        // Podman and buildah leave out the algorithm.
+        if own.trim_start_matches("sha256:") == id.trim_start_matches("sha256:") {
+            return true;
+        }
+        // With Docker's containerd store, the id is the digest of a manifest or an index. Only an export has that of the configuration.
+        self.export(name).is_ok_and(|variants| variants.iter().any(|image| image.config.digest.to_string() == id))
+    }
+
+    /// `None` if the builder lacks the image.
+    fn inspected_id(&self, name: &str) -> Option<String> {
+        let inspect = match self.kind {
+            Kind::Docker | Kind::Podman => ["image", "inspect", "--format={{.Id}}"],
+            Kind::Buildah => ["inspect", "--type=image", "--format={{.FromImageID}}"],
+        };
+        let output = Command::new(&self.program).args(inspect).arg(name).output().ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
     fn cannot_run(&self) -> String {

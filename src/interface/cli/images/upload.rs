@@ -57,7 +57,17 @@ impl Pushed {
 
 /// Pushes the first of `variants` whose platform the cluster has.
 pub async fn push(client: &Client, variants: &[ExportedImage], names: &[String], any_platform: bool) -> anyhow::Result<Pushed> {
-    let (image, request, node) = select(client, variants, names, any_platform).await?;
+    Box::pin(push_as(client, variants, &ImagePushRequest { names: names.to_vec(), any_platform, ..ImagePushRequest::default() })).await
+}
+
+/// Like [`push`], for an image that was built for a service of a Compose project.
+pub async fn push_built(client: &Client, variants: &[ExportedImage], names: &[String]) -> anyhow::Result<Pushed> {
+    Box::pin(push_as(client, variants, &ImagePushRequest { names: names.to_vec(), built: true, ..ImagePushRequest::default() })).await
+}
+
+/// `common` has the fields that are the same for all variants.
+async fn push_as(client: &Client, variants: &[ExportedImage], common: &ImagePushRequest) -> anyhow::Result<Pushed> {
+    let (image, request, node) = select(client, variants, common).await?;
     let parts = || image.layers.iter().chain([&image.config]);
     let mut missing = client.missing_image_parts(&node.node_id, parts().map(|part| part.digest.to_string()).collect()).await?;
     // An image can have a layer several times.
@@ -85,18 +95,15 @@ pub async fn push(client: &Client, variants: &[ExportedImage], names: &[String],
 async fn select<'a>(
     client: &Client,
     variants: &'a [ExportedImage],
-    names: &[String],
-    any_platform: bool,
+    common: &ImagePushRequest,
 ) -> anyhow::Result<(&'a ExportedImage, ImagePushRequest, ImageCopy)> {
     let mut rejection = None;
     for image in variants {
         let request = ImagePushRequest {
             id: image.config.digest.to_string(),
-            names: names.to_vec(),
             platform: image.platform.clone(),
             layers: image.layers.iter().map(|layer| layer.digest.to_string()).collect(),
-            any_platform,
-            node_id: String::new(),
+            ..common.clone()
         };
         match client.image_push_target(&request).await {
             Ok(node) => return Ok((image, ImagePushRequest { node_id: node.node_id.clone(), ..request }, node)),

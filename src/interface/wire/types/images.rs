@@ -183,4 +183,7 @@ pub struct ImagePushRequest {
     /// The node that has received the image.
     #[serde(rename = "NodeID")]
     pub node_id: String,
+    /// It was built for a service of a Compose project. A rollback that undoes it then also takes its name back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub built: bool,
 }
