@@ -73,6 +73,26 @@ fn a_deploy_token_reaches_its_project_and_no_neighbour() {
 }
 
 #[test]
+fn a_deploy_token_keeps_the_mounts_that_an_operator_has_deployed() {
+    let mut agent = crate::acl::start();
+    let file = |mounts: &str| format!("{WEB}    volumes: [{mounts}]\nvolumes:\n  data:\n  prices:\n  unused:\n");
+    let files = tempfile::tempdir().expect("a directory");
+    std::fs::write(files.path().join("schema"), "1").expect("a file");
+    for name in ["shop_data", "shop_prices", "shop_unused"] {
+        let mut command = std::process::Command::new(program());
+        command.args(["volume", "import", name]).arg(files.path()).env("NOMAD_ADDR", agent.address()).env("NOMAD_TOKEN", &agent.token);
+        let output = crash::output(&mut command);
+        assert!(output.status.success(), "{output:?}");
+    }
+    deploy(&agent, "shop", &file("'data:/data', 'prices:/prices:ro'"), 200);
+    agent.token = deploy_token(&agent);
+
+    deploy(&agent, "shop", &file("'data:/moved', 'prices:/prices:ro'"), 200);
+    deploy(&agent, "shop", &file("'data:/moved', 'prices:/prices'"), 403);
+    deploy(&agent, "shop", &file("'data:/moved', 'prices:/prices:ro', 'unused:/unused'"), 403);
+}
+
+#[test]
 fn readers_dry_runs_and_misspelt_options_deploy_nothing() {
     let mut agent = crate::acl::start();
     send(&agent, "PUT", "/v1/project/shop/releases?dryrun", WEB, 400);

@@ -8,8 +8,9 @@ use crate::images::claims::is_given;
 use pannier_auth::policy::Rights;
 use pannier_auth::{Capability, Principal, Resource};
 use pannier_compose::Project;
+use pannier_model::group::VolumeRequest;
 use pannier_model::pushed_image::{REGISTRY, pinned_id, short_name};
-use pannier_model::{Job, JobKey, Task, project};
+use pannier_model::{Job, JobKey, Task, Volume, project};
 use pannier_state::State;
 
 /// Extends the rights of a token to the stored jobs of its projects, and to their variables.
@@ -41,7 +42,8 @@ pub(super) fn add_new_job(state: &State, principal: &mut Principal, job: &Job) {
     }
 }
 
-/// Whether a job may mount a volume without a `host_volume` rule: its project has created the volume, or the name is free.
+/// Whether a job may mount a volume without a `host_volume` rule: its project has created the volume or mounts it already, or the
+/// name is free.
 pub(crate) fn owns_volume(principal: &Principal, state: &State, job: &Job, name: &str) -> bool {
     let (Principal::Client(client), Some(project)) = (principal, job.project_key()) else { return false };
     let source = without_index(name);
@@ -51,22 +53,40 @@ pub(crate) fn owns_volume(principal: &Principal, state: &State, job: &Job, name:
     if rule.denies
         || rule.is_allowed
         || !is_plain(source)
-        || !is_named_for(&project.id)
         || !projects_with(&client.rights, Capability::HostVolumeCreate).any(|own| own == project)
         || state.nodes().any(|node| node.host_volumes.keys().any(|configured| without_index(configured) == source))
     {
         return false;
     }
     let volumes = state.volumes_with_prefix(&project.namespace, source).filter(|volume| without_index(&volume.name) == source);
-    let creators: Vec<Option<&str>> = volumes.map(|volume| volume.creator.as_ref().map(|creator| &*creator.job)).collect();
-    if creators.is_empty() {
-        let mounts_it = |other: &Job| {
-            other.groups.iter().flat_map(|group| group.volumes.values()).any(|request| without_index(&request.source) == source)
-        };
-        return is_free(state, &project, is_named_for, mounts_it);
+    let volumes: Vec<&Volume> = volumes.map(Arc::as_ref).collect();
+    if volumes.is_empty() {
+        return is_free(state, &project, is_named_for, |other| requests_for(other, source).next().is_some());
     }
     let is_own = |id: &str| *state.job(&JobKey::new(project.namespace.clone(), id)).map_or(id, |job| owner(job)) == *project.id;
-    creators.into_iter().all(|creator| creator.is_some_and(is_own))
+    let is_mounted = mounts_as_deployed(state, &project, job, source);
+    volumes.iter().all(|volume| match &volume.creator {
+        Some(creator) => is_own(&creator.job) && (is_mounted || is_named_for(&project.id)),
+        // A registered volume is a directory of the node.
+        None => is_mounted && volume.registered_path.is_none(),
+    })
+}
+
+/// Whether `job` asks for no more of a volume than the deployed jobs of its project have. A stopped job counts only for itself, because it
+/// may be that of a removed service.
+fn mounts_as_deployed(state: &State, project: &JobKey, job: &Job, source: &str) -> bool {
+    let jobs = state.jobs_of_project(project).into_iter().filter(|other| !other.stop || other.key == job.key);
+    let deployed: Vec<&VolumeRequest> = jobs.flat_map(|other| requests_for(other, source)).collect();
+    requests_for(job, source).all(|request| deployed.iter().any(|known| covers(known, request)))
+}
+
+/// A reader may change nothing in its block, because the block also decides about the backups and the standby of the volume.
+fn covers(deployed: &VolumeRequest, request: &VolumeRequest) -> bool {
+    if deployed.read_only { deployed == request } else { deployed.source == request.source && deployed.per_alloc == request.per_alloc }
+}
+
+fn requests_for<'a>(job: &'a Job, source: &'a str) -> impl Iterator<Item = &'a VolumeRequest> {
+    job.groups.iter().flat_map(|group| group.volumes.values()).filter(move |request| without_index(&request.source) == source)
 }
 
 /// Whether an image is named after a project for which the principal may push, and only jobs that were given it run it.
