@@ -71,7 +71,7 @@ fn a_revert_restores_variables_repeats_no_migration_and_keeps_what_an_operator_h
     agent.cli_ok(&["operator", "root", "keyring", "remove", keys[0]["KeyID"].as_str().expect("an ID")]);
 
     let (is_done, text) = revert(&project, &["shop"]);
-    assert!(is_done && text.contains("values of version 0") && text.contains("\"migrate\" does not run again"), "{text}");
+    assert!(is_done && text.contains("values of release 1") && text.contains("\"migrate\" does not run again"), "{text}");
     assert_eq!(echo(&project, "$PASSWORD $OLD_TOKEN $(cat /db/runs)"), "good-one dropped run run");
     let history = agent.cli_ok(&["job", "history", "shop"]);
     assert!(["Reverts To", "variable PASSWORD", "migrate: config", "app:1@sha256:"].iter().all(|part| history.contains(part)), "{history}");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::State;
 use super::condition::{JobProblem, ProblemKind};
+use super::projects::VersionName;
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{Job, JobKey, NodeStatus, Volume};
@@ -25,7 +26,7 @@ impl State {
     /// One explanation for each of the job's problems.
     pub fn explain(&self, job: &Job, problems: &[JobProblem], now: Timestamp) -> Vec<Explanation> {
         let has_steps = self.has_steps(&job.key);
-        let mut explanations: Vec<_> = problems.iter().map(|problem| explain(&job.key, problem, has_steps, now)).collect();
+        let mut explanations: Vec<_> = problems.iter().map(|problem| explain(self, job, problem, has_steps, now)).collect();
         // One retry repeats all failures of a workflow.
         let is_final = |problem: &JobProblem| problem.kind == ProblemKind::Failed && problem.next_try.is_none();
         if let Some(first) = problems.iter().position(is_final).filter(|_| has_steps) {
@@ -60,7 +61,14 @@ pub fn job_command(verb: &str, key: &JobKey) -> String {
     format!("pannier job {verb}{} {}", namespace_flag(&key.namespace), quoted(&key.id))
 }
 
-fn explain(key: &JobKey, problem: &JobProblem, has_steps: bool, now: Timestamp) -> Explanation {
+/// Such as `pannier compose -p shop history`.
+pub fn project_command(verb: &str, project: &JobKey) -> String {
+    let flag = if &*project.namespace == "default" { String::new() } else { format!(" --namespace {}", quoted(&project.namespace)) };
+    format!("pannier compose -p {} {verb}{flag}", quoted(&project.id))
+}
+
+fn explain(state: &State, job: &Job, problem: &JobProblem, has_steps: bool, now: Timestamp) -> Explanation {
+    let key = &job.key;
     let example = problem.example.as_ref();
     let namespace = namespace_flag(&key.namespace);
     let mut commands = Vec::new();
@@ -75,15 +83,20 @@ fn explain(key: &JobKey, problem: &JobProblem, has_steps: bool, now: Timestamp) 
     let cause = &problem.cause;
     let message = match problem.kind {
         ProblemKind::Deployment { version, stable, is_rollback } => {
-            commands.extend(stable.map(|stable| format!("{} {stable}", job_command("revert", key))));
-            let after = match stable {
+            let failed = state.version_name(key, version);
+            commands.extend(stable.map(|stable| match (failed, job.project_key()) {
+                (VersionName::Release(_), Some(project)) => project_command("rollback", &project),
+                (VersionName::RollbackOf(_), Some(project)) => project_command("history", &project),
+                _ => format!("{} {stable}", job_command("revert", key)),
+            }));
+            let after = match stable.map(|stable| state.version_name(key, stable)) {
                 Some(stable) if is_rollback => {
-                    format!("; version {stable} is the same and ran well, so remove the cause outside of the job, then deploy it again")
+                    format!("; {stable} is the same and ran well, so remove the cause outside of the job, then deploy it again")
                 }
-                Some(stable) => format!("; version {stable} ran well"),
+                Some(stable) => format!("; {stable} ran well"),
                 None => String::new(),
             };
-            format!("the deployment of version {version} failed ({cause}){after}")
+            format!("the deployment of {failed} failed ({cause}){after}")
         }
         ProblemKind::Failed => match problem.next_try.map(|at| at.since(now).as_secs()) {
             Some(0) => format!("failed, will be tried again: {cause}"),

@@ -1,5 +1,6 @@
 //! Finds the parts of a Compose project, and describes the command that changes them together.
 
+use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use crate::objects::{AgreedLevel, AnyWrite, Listed as _};
 use crate::{State, Submission};
 use pannier_model::actor::Actor;
 use pannier_model::project::{self, Defaults, ImpliedDefaults, ProjectRecord};
-use pannier_model::project_release::ProjectRelease;
+use pannier_model::project_release::{ProjectRelease, Versions};
 use pannier_model::variable::VariableChange;
 use pannier_model::{Evaluation, Job, JobKey, Text, Volume};
 use pannier_util::clock::Timestamp;
@@ -54,7 +55,63 @@ pub enum NextVersion {
     Stopped,
 }
 
+/// What people call a version of a job. A Compose project counts in releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VersionName {
+    /// No stored release has the version.
+    Version(u64),
+    /// The first stored release that has it.
+    Release(u64),
+    /// It was registered to undo this release.
+    RollbackOf(u64),
+}
+
+impl VersionName {
+    /// For a heading, or the beginning of a sentence.
+    pub fn capitalized(self) -> String {
+        let mut text = self.to_string();
+        text[..1].make_ascii_uppercase();
+        text
+    }
+
+    /// For a cell or a chart.
+    pub fn short(self) -> String {
+        match self {
+            Self::Version(number) => format!("v{number}"),
+            Self::Release(_) => self.to_string(),
+            Self::RollbackOf(number) => format!("release {number} undone"),
+        }
+    }
+}
+
+impl fmt::Display for VersionName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Version(number) => write!(formatter, "version {number}"),
+            Self::Release(number) => write!(formatter, "release {number}"),
+            Self::RollbackOf(number) => write!(formatter, "the rollback of release {number}"),
+        }
+    }
+}
+
 impl State {
+    pub fn version_name(&self, key: &JobKey, version: u64) -> VersionName {
+        let unreleased = VersionName::Version(version);
+        let Some(job) = self.job(key) else { return unreleased };
+        let Some(project) = job.project_key() else { return unreleased };
+        let has_it = |versions: &Versions| versions.get(&key.id) == Some(&version);
+        // A job that was purged and registered again counts its versions anew.
+        for release in self.releases_of_project(&project).filter(|release| job.create_index <= release.create_index) {
+            if has_it(&release.jobs) {
+                return VersionName::Release(release.number);
+            }
+            if has_it(release.last_jobs()) {
+                return VersionName::RollbackOf(release.number);
+            }
+        }
+        unreleased
+    }
+
     /// Stopped jobs are included.
     pub fn jobs_of_project(&self, key: &JobKey) -> Vec<&Arc<Job>> {
         let key_of = |id: String| JobKey::new(key.namespace.clone(), id);

@@ -213,7 +213,7 @@ fn rollback(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
         .filter(|submitter| submitter.kind == ActorKind::AutoRevert && now.waited_since(job.submit_time) < EVENT_SHOWN)?;
     let failed =
         state.deployments_of_job(&job.key).find(|row| row.status == DeploymentStatus::Failed && row.job.version + 1 == job.version)?;
-    let cause = format!("the deployment of version {} failed ({})", failed.job.version, failed.status_description);
+    let cause = format!("the deployment of {} failed ({})", state.version_name(&job.key, failed.job.version), failed.status_description);
     let commands = [job_command("status", &job.key)];
     Some(Condition { since: Some(job.submit_time), ..about_job(ConditionKind::RolledBack, &job.key, "was rolled back", &cause, &commands) })
 }

@@ -6,8 +6,8 @@ use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::project_release::{ProjectRelease, ReleaseFailure, ReleasePhase, Rollback};
 use pannier_model::{Job, JobKey};
 use pannier_state::State;
+use pannier_state::explanation::project_command;
 use pannier_util::clock::Timestamp;
-use pannier_util::shell::quoted;
 
 /// Call this after the conditions of jobs were added. It replaces those about the deployments of the same release.
 pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
@@ -85,9 +85,7 @@ impl Report<'_> {
     }
 
     fn command(&self, verb: &str) -> String {
-        let JobKey { namespace, id } = &self.release.project;
-        let flag = if &**namespace == "default" { String::new() } else { format!(" --namespace {}", quoted(namespace)) };
-        format!("pannier compose -p {} {verb}{flag}", quoted(id))
+        project_command(verb, &self.release.project)
     }
 
     fn condition(&self, kind: ConditionKind, predicate: &str, cause: &str, commands: &[String]) -> Condition {

@@ -15,12 +15,13 @@ pub(super) fn add_approvals(found: &mut Conditions, state: &State) {
         let latest = state.latest_deployment(&job.key);
         let Some(deployment) = latest.filter(|row| row.status == DeploymentStatus::Running && row.job == job.reference()) else { continue };
         let Some(progress) = deployment.progress else { continue };
+        let name = state.version_name(&job.key, job.version);
         let cause = match (progress.state, staging.stages.get(progress.stage as usize + 1)) {
             (StageState::WaitingForApproval, Some(next)) => {
-                format!("the stage {:?} gets version {} only after a promotion", &*next.name, job.version)
+                format!("the stage {:?} gets {name} only after a promotion", &*next.name)
             }
             (StageState::WaitingForNodes, _) if has_failed_older_instance(state, job) => {
-                format!("older instances have failed, and version {} waits for nodes of its current stage, or for a promotion", job.version)
+                format!("older instances have failed, and {name} waits for nodes of its current stage, or for a promotion")
             }
             _ => continue,
         };

@@ -274,8 +274,8 @@ impl Server {
         }
         if let Some(failed) = redeployed_by(state, job) {
             run.warnings.push(format!(
-                "the job is unchanged, but the deployment of version {} has failed: submitting it tries again",
-                failed.version
+                "the job is unchanged, but the deployment of {} has failed: submitting it tries again",
+                state.version_name(&failed.key, failed.version)
             ));
         }
         run

@@ -11,6 +11,7 @@ use pannier_model::variable::{Items, Variable};
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
 use pannier_model::{DeploymentStatus, Job, TaskGroup, Text};
 use pannier_state::State;
+use pannier_state::projects::VersionName;
 use pannier_wire::types::diff::{FieldDiff, JobDiff, ObjectDiff, jobspec_name};
 use pannier_wire::types::job::JobRelease;
 use pannier_wire::types::status::DiffType;
@@ -44,6 +45,11 @@ pub fn describe(call: &Call, state: &State, versions: &[Arc<Job>]) -> Vec<JobRel
     let describe_one = |(position, job): (usize, &Arc<Job>)| {
         let job = &if position == 0 { state.with_current_release(job) } else { Job::clone(job) };
         let tasks = job.groups.iter().flat_map(|group| group.tasks.iter().map(move |task| (&group.name, task)));
+        let (project_release, undone_release) = match state.version_name(&job.key, job.version) {
+            VersionName::Version(_) => (None, None),
+            VersionName::Release(number) => (Some(number), None),
+            VersionName::RollbackOf(number) => (None, Some(number)),
+        };
         JobRelease {
             version: job.version,
             job_modify_index: job.job_modify_index,
@@ -51,7 +57,9 @@ pub fn describe(call: &Call, state: &State, versions: &[Arc<Job>]) -> Vec<JobRel
             reverts_to: job.revert().map(|revert| revert.target),
             images: tasks.filter_map(|(group, task)| Some((format!("{group}.{}", task.name), job.exact_image(group, task)?))).collect(),
             changes: versions.get(position + 1).map(|before| changes(call, state, before, job)).unwrap_or_default(),
-            notes: notes(call, job, versions.get(position + 1).map(Arc::as_ref)),
+            notes: notes(call, state, job, versions.get(position + 1).map(Arc::as_ref)),
+            project_release,
+            undone_release,
         }
     };
     versions.iter().enumerate().map(describe_one).collect()
@@ -73,13 +81,13 @@ pub fn revert_version(state: &State, versions: &[Arc<Job>]) -> Option<u64> {
     current.previous_stable(earlier).map(|job| job.version)
 }
 
-fn notes(call: &Call, job: &Job, before: Option<&Job>) -> Vec<String> {
+fn notes(call: &Call, state: &State, job: &Job, before: Option<&Job>) -> Vec<String> {
     let Some(release) = &job.release else { return Vec::new() };
     let Some(revert) = job.revert() else {
         let note = |group| format!("The group {group:?} does not run again, because a later version of it had run before a revert.");
         return release.superseded_steps.iter().map(note).collect();
     };
-    let target = revert.target;
+    let target = state.version_name(&job.key, revert.target);
     let mut notes = Vec::new();
     for group in job.groups.iter().map(|group| &group.name).filter(|group| !revert.kept.contains(group)) {
         let (path, items) = (job.variable_path(group), revert.items.get(group).cloned().unwrap_or_default());
@@ -93,7 +101,7 @@ fn notes(call: &Call, job: &Job, before: Option<&Job>) -> Vec<String> {
             if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) }
         };
         if revert.restored.contains(group) {
-            notes.push(format!("The variable {path} has the values of version {target} again{}.", list(&items.restored)));
+            notes.push(format!("The variable {path} has the values of {target} again{}.", list(&items.restored)));
         }
         if !items.kept.is_empty() {
             notes.push(format!("The variable {path} keeps what an operator has set{}.", list(&items.kept)));
@@ -110,7 +118,7 @@ fn notes(call: &Call, job: &Job, before: Option<&Job>) -> Vec<String> {
         notes.push(format!("The group {group:?} does not run again; `job revert -rerun` would repeat it."));
     }
     if !release.digests.is_empty() {
-        notes.push(format!("Images keep the digests of version {target} until the job is changed or stopped."));
+        notes.push(format!("Images keep the digests of {target} until the job is changed or stopped."));
     }
     notes
 }

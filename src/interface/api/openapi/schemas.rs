@@ -10,6 +10,7 @@ const ADDED_FIELDS: &[(&str, &[&str])] = &[
     ("BackupStatus", &["PendingRetention"]),
     ("JobChildrenSummary", &["Succeeded", "Failed", "Cancelled"]),
     ("JobDispatchBatchResponse", &["BatchID"]),
+    ("JobRelease", &["ProjectRelease", "UndoneRelease"]),
     ("SourceFailure", &["Project"]),
     ("StandbyCopy", &["Readiness", "Obstacle"]),
     ("VolumeCopy", &["Number", "Standby", "CopiedAt"]),

@@ -11,6 +11,7 @@ use pannier_model::job_result::JobResult;
 use pannier_model::restart::{Cause, Restart};
 use pannier_model::scaling::ScalingEvents;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, NodeId, Text};
+use pannier_state::projects::VersionName;
 use pannier_state::{FoundInstance, KeyRange, Submission};
 use pannier_wire::types::restart::JobRestart;
 
@@ -80,6 +81,10 @@ impl VisibleState {
     /// Newest first.
     pub fn job_versions(&self, key: &JobKey) -> Vec<Arc<Job>> {
         if self.reads_job(key) { self.state.job_versions(key) } else { Vec::new() }
+    }
+
+    pub fn version_name(&self, key: &JobKey, version: u64) -> VersionName {
+        if self.reads_job(key) { self.state.version_name(key, version) } else { VersionName::Version(version) }
     }
 
     pub fn tagged_version(&self, key: &JobKey, name: &str) -> Option<Arc<Job>> {

@@ -111,6 +111,12 @@ impl HistoryArgs {
 
 fn render(job: &JobFields, release: Option<&JobRelease>, difference: Option<JobDiff>, style: Style) -> String {
     let mut facts = Pairs::default();
+    if let Some(number) = release.and_then(|release| release.project_release) {
+        facts.add("Release", number);
+    }
+    if let Some(number) = release.and_then(|release| release.undone_release) {
+        facts.add("Undoes Release", number);
+    }
     facts.add("Version", job.version);
     facts.add("Stable", job.stable);
     facts.add("Submit Date", time::at(job.submit_time));

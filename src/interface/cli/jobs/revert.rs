@@ -78,9 +78,11 @@ impl RevertArgs {
             note(&format!("Warnings:\n{}", response.warnings.trim_end()));
         }
         if !nomad::is_active() {
-            note(&format!("Going back to version {version}. Data, and values that an operator has set, stay as they are."));
             // The revert has succeeded even if this token may not read the versions.
             let releases = client.job_versions(&id, false).await.map(|found| found.releases).unwrap_or_default();
+            let number = releases.iter().find(|release| release.version == version).and_then(|release| release.project_release);
+            let target = number.map_or_else(|| format!("version {version}"), |number| format!("release {number} (job version {version})"));
+            note(&format!("Going back to {target}. Data, and values that an operator has set, stay as they are."));
             let own = releases.iter().filter(|release| release.job_modify_index == response.index);
             own.flat_map(|release| &release.notes).for_each(|text| note(&printable(text)));
         }

@@ -20,9 +20,10 @@ use crate::progress::short;
 use crate::style::{Style, printable};
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{ingress, nomad, resolve, time, usage_history};
-use pannier_client::VolumeQuery;
+use pannier_client::{Client, VolumeQuery};
 use pannier_model::actor::ActorKind;
 use pannier_model::condition::ConditionKind;
+use pannier_model::project::PROJECT_KEY;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::deployment::Deployment;
@@ -31,6 +32,7 @@ use pannier_wire::types::fleet::JobFleet;
 use pannier_wire::types::ingress::IngressRoute;
 use pannier_wire::types::job::{JobCondition, JobListStub, JobSummary};
 use pannier_wire::types::job_fields::{JobDocument, JobFields};
+use pannier_wire::types::project::ProjectStatus;
 use pannier_wire::types::scale::ScaleStatus;
 use pannier_wire::types::status::{ConditionStatus, EvalStatus};
 use pannier_wire::types::volume::HostVolume;
@@ -82,12 +84,36 @@ struct JobReport {
     deployment: Option<Deployment>,
     /// Which version the current one has replaced automatically, and why, or the node that has gone back from it. Otherwise empty.
     rollback: String,
+    /// The release that its Compose project runs.
+    release: Option<u64>,
     /// What a periodic or parameterized job launched.
     children: Vec<JobListStub>,
     routes: Vec<IngressRoute>,
     volumes: Vec<HostVolume>,
     scaling: ScaleStatus,
     problems: Problems,
+}
+
+impl JobReport {
+    /// Fills in `release` and `rollback`. A node's local view may lack releases and deployments.
+    async fn add_history(&mut self, client: &Client) {
+        let project = match self.job.json()["Meta"][PROJECT_KEY].as_str() {
+            Some(name) => client.project(name).await.unwrap_or_default(),
+            None => ProjectStatus::default(),
+        };
+        self.release = project.current_release;
+        if let Some(revert) = offline::describe_revert(&self.allocations, self.job.version) {
+            self.rollback = printable(&revert);
+        } else if self.job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert.name()) {
+            self.rollback = if let Some(undone) = project.latest_release.filter(|release| release.rollback.is_some()) {
+                let why = undone.failure.map(|failure| format!(": {}", failure.message)).unwrap_or_default();
+                printable(&format!("release {} was rolled back{why}", undone.number))
+            } else {
+                let deployments = client.job_deployments(&self.job.id, false).await.unwrap_or_default();
+                rollback(self.job.version.saturating_sub(1), &deployments)
+            };
+        }
+    }
 }
 
 /// One line for each held node that still has an earlier version of the job.
@@ -151,6 +177,7 @@ impl StatusArgs {
             allocations: client.job_allocations(&id, self.all_allocs).await?,
             deployment: client.latest_deployment(&id).await?,
             rollback: String::new(),
+            release: None,
             problems: Problems::none(),
         };
         let range = self.range.as_deref().unwrap_or("1h");
@@ -174,14 +201,7 @@ impl StatusArgs {
             if let Some(deployment) = &mut report.deployment {
                 add_weights_of_job(deployment, &report.job);
             }
-            if report.job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert.name()) {
-                // A node's local view may lack them.
-                let deployments = client.job_deployments(&id, false).await.unwrap_or_default();
-                report.rollback = rollback(report.job.version.saturating_sub(1), &deployments);
-            }
-            if let Some(revert) = offline::describe_revert(&report.allocations, report.job.version) {
-                report.rollback = printable(&revert);
-            }
+            Box::pin(report.add_history(&client)).await;
             let has_backups = report.job.has_volumes() && !self.short;
             let backups = if has_backups {
                 crate::backups::overview(&client, &id, crate::backups::Reminder::Omitted, session.style).await
@@ -222,6 +242,9 @@ impl StatusArgs {
 
     fn render(&self, report: &JobReport, style: Style, now: Timestamp) -> String {
         let mut facts = job_facts(&report.job, report.summary.condition.as_ref(), now);
+        if let Some(number) = report.release {
+            facts.add("Release", number);
+        }
         facts.add_some("Rollback", &report.rollback);
         let mut text = format!("{}\n", facts.render(style));
         if self.short {
@@ -375,6 +398,7 @@ mod tests {
             children: Vec::new(),
             routes: Vec::new(),
             rollback: String::new(),
+            release: None,
             volumes: Vec::new(),
             problems: Problems::none(),
             deployment: Some(serde_json::from_value(json!({"ID": "d1d1d1d1-5", "Status": "running", "TaskGroups": {"front": {"DesiredTotal": 3}}})).unwrap()),

@@ -54,7 +54,8 @@ fn content(context: &PageContext, conditions: &[Condition], usage: Option<&Usage
 
 fn promotion(context: &PageContext, deployment: &Deployment) -> Markup {
     let key = &deployment.job.key;
-    let note = html! { "The canaries of " a href=(components::job_address(key)) { "version " (deployment.job.version) } " are healthy." };
+    let name = context.state.version_name(key, deployment.job.version).to_string();
+    let note = html! { "The canaries of " a href=(components::job_address(key)) { (name) } " are healthy." };
     let actions = crate::pages::jobs::actions::of_deployment(context, deployment);
     components::lead(Severity::Busy, &format!("Job {} waits for promotion", key.id), &note, &actions, &html! {})
 }

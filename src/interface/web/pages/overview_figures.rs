@@ -32,7 +32,7 @@ pub fn figures(context: &PageContext, conditions: &[Condition], usage: &Usage) -
         @if state.allows(Capability::NodeRead, Resource::Any) { (of_nodes(state)) }
         @if state.allows(Capability::ReadJob, Resource::Any) { (of_jobs(state, conditions)) }
         (of_requests(usage))
-        (of_backups(&state.backups()))
+        (of_backups(state))
         (of_certificates(state))
     };
     html! { @if !figures.0.is_empty() { section { dl class="card cells figures" { (figures) } } } }
@@ -109,16 +109,21 @@ fn newest_backup(status: &BackupStatus) -> i64 {
     status.backups.last().map_or(0, |backup| backup.time)
 }
 
-fn of_backups(all: &[BackupStatus]) -> Markup {
+/// The total has every volume, and the cluster's state if that has a schedule.
+fn of_backups(state: &VisibleState) -> Markup {
+    let all = state.backups();
     let Some(newest) = all.iter().map(newest_backup).max() else { return html! {} };
+    let listed: BTreeSet<&str> = all.iter().map(|status| status.volume_id.as_str()).collect();
+    let unlisted = state.volumes().filter(|volume| !volume.is_deleted() && !listed.contains(volume.id.to_string().as_str())).count();
     let failing = all.iter().filter(|status| status.problem().is_some()).count();
     let saved = all.iter().filter(|status| status.problem().is_none() && !status.backups.is_empty()).count();
     let note = html! {
         @if failing > 0 { (Severity::Bad.label(&format!("{failing} failing"))) }
+        @else if unlisted > 0 { (Severity::Attention.label(&format!("{} without a backup", components::count(unlisted, "volume")))) }
         @else if newest > 0 { "newest " (components::time(Timestamp(newest))) }
         @else { "none is due yet" }
     };
-    figure("Backups", &saved, &format!("of {} saved", all.len()), &note)
+    figure("Backups", &saved, &format!("of {} saved", all.len() + unlisted), &note)
 }
 
 fn of_certificates(state: &VisibleState) -> Markup {
@@ -136,7 +141,7 @@ pub fn recent_deployments(state: &VisibleState) -> Markup {
         @for row in state.deployments_by_creation((Unbounded, Unbounded)).rev().take(MAX_RECENT) {
             @let (healthy, total) = row.groups.values().fold((0, 0), |sum, group| (sum.0 + group.healthy, sum.1 + group.desired_total));
             tr {
-                td { (components::job_name(&row.job.key)) span class="quiet" { " v" (row.job.version) } }
+                td { (components::job_name(&row.job.key)) span class="quiet" { " " (state.version_name(&row.job.key, row.job.version).short()) } }
                 td {
                     @if row.status == DeploymentStatus::Running { (Severity::Busy.label(&format!("{healthy} of {total} updated"))) }
                     @else { (components::state(row.status.name())) }

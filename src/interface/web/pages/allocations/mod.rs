@@ -53,7 +53,7 @@ fn facts(context: &PageContext, row: &Allocation, group: Option<&TaskGroup>) -> 
     let mut facts = vec![
         (
             "Job",
-            html! { (components::job(&row.job.key)) span class="quiet" { " · v" (row.job.version) } @if row.is_canary() { " " span class="tag" { "canary" } } },
+            html! { (components::job(&row.job.key)) span class="quiet" { " · " (context.state.version_name(&row.job.key, row.job.version).short()) } @if row.is_canary() { " " span class="tag" { "canary" } } },
         ),
         ("Node", node(context, row)),
         ("ID", html! { code { (row.id) } }),

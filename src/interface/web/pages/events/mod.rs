@@ -83,7 +83,7 @@ pub fn of_node(context: &PageContext, node: NodeId, address: &str) -> Markup {
 fn list(context: &PageContext, filter: Filter<'_>, address: &str) -> Markup {
     let before = context.parameter("before").parse().ok().map(Timestamp);
     let selection = selection::select(&context.state, &Filter { before, ..filter }, Timestamp::now());
-    let (groups, next) = group(&selection);
+    let (groups, next) = group(context, &selection);
     html! {
         (selection.histogram.render(address, before))
         @if groups.is_empty() { (components::empty("No event matches.", &html! {})) }
@@ -98,7 +98,7 @@ fn list(context: &PageContext, filter: Filter<'_>, address: &str) -> Markup {
 }
 
 /// Returns the groups of one page, and the time before which the next page begins.
-fn group<'a>(selection: &Selection<'a>) -> (Vec<Group<'a>>, Option<Timestamp>) {
+fn group<'a>(context: &PageContext, selection: &Selection<'a>) -> (Vec<Group<'a>>, Option<Timestamp>) {
     let mut groups: Vec<Group<'a>> = Vec::new();
     let mut last = None;
     for (&Reverse((at, _)), &event) in &selection.newest {
@@ -114,7 +114,7 @@ fn group<'a>(selection: &Selection<'a>) -> (Vec<Group<'a>>, Option<Timestamp>) {
         }
         let group = &mut groups[position];
         (group.oldest, last) = (at, Some(at));
-        let (severity, description) = (event.severity(), event.description());
+        let (severity, description) = (event.severity(), event.description(&context.state));
         if let Some(line) = group.lines.iter_mut().find(|line| line.severity == severity && line.description == description) {
             line.count += 1;
         } else {

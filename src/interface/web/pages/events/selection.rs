@@ -73,10 +73,12 @@ impl<'a> Event<'a> {
     }
 
     /// A few words, and the details. These may be empty.
-    pub fn description(self) -> (String, String) {
+    pub fn description(self, state: &VisibleState) -> (String, String) {
         match self {
-            Self::Submitted(job) => (format!("Version {} was submitted", job.version), String::new()),
-            Self::Deployment(row) => (format!("Deployment of version {}", row.job.version), row.status_description.to_string()),
+            Self::Submitted(job) => (format!("{} was submitted", state.version_name(&job.key, job.version).capitalized()), String::new()),
+            Self::Deployment(row) => {
+                (format!("Deployment of {}", state.version_name(&row.job.key, row.job.version)), row.status_description.to_string())
+            }
             Self::Task(_, task, event) if &*event.kind == event_kind::STARTED => (format!("{task}: {}", event.kind), String::new()),
             Self::Task(_, task, event) => (format!("{task}: {}", event.kind), event.message.to_string()),
             Self::Node(_, kind) => {
@@ -103,7 +105,7 @@ fn was_stopped(row: &Allocation, task: &str, end: &TaskEvent) -> bool {
 }
 
 impl Filter<'_> {
-    fn matches(&self, event: Event<'_>) -> bool {
+    fn matches(&self, state: &VisibleState, event: Event<'_>) -> bool {
         let (kind, node) = match event {
             Event::Submitted(_) | Event::Deployment(_) => (KINDS[0], None),
             Event::Task(row, ..) => (KINDS[1], Some(row.node_id)),
@@ -114,7 +116,7 @@ impl Filter<'_> {
             Subject::Node(_, name) => (name, None),
         };
         let has_text = || {
-            let (words, details) = event.description();
+            let (words, details) = event.description(state);
             format!("{name} {words} {details}").to_lowercase().contains(&self.text)
         };
         (self.kind.is_empty() || self.kind == kind)
@@ -137,7 +139,7 @@ pub fn select<'a>(state: &'a VisibleState, filter: &Filter<'_>, now: Timestamp) 
     let mut selection = Selection { newest: BTreeMap::new(), has_older: false, histogram: Histogram::new(now) };
     let mut number = 0;
     let mut add = |at: Timestamp, event: Event<'a>| {
-        if !filter.matches(event) {
+        if !filter.matches(state, event) {
             return;
         }
         selection.histogram.add(at, event.severity() <= Severity::Attention);

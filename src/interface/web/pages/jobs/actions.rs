@@ -129,7 +129,8 @@ pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
         Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs }.render(context)
     };
     let replaced: u32 = deployment.groups.values().map(|group| group.desired_total.saturating_sub(group.desired_canaries)).sum();
-    let promotes = format!("Keeps the canaries, and replaces {replaced} more instances with version {}.", deployment.job.version);
+    let version = context.state.version_name(&deployment.job.key, deployment.job.version);
+    let promotes = format!("Keeps the canaries, and replaces {replaced} more instances with {version}.");
     let promotes = if deployment.progress.is_some() { "Starts the next stage of the deployment now.".to_owned() } else { promotes };
     let state = deployment.progress.map(|progress| progress.state);
     let reverts = deployment.groups.values().any(|group| group.auto_revert);

@@ -24,7 +24,7 @@ pub fn render(context: &PageContext, job: &Job, versions: &[Version]) -> Markup 
     html! {
         @if let [_, failed, ..] = versions {
             @if job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert) {
-                @let note = html! { "Version " (failed.job.version) " was rolled back" @if !failed.cause.is_empty() { ": " (failed.cause) } "." };
+                @let note = html! { (failed.name.capitalized()) " was rolled back" @if !failed.cause.is_empty() { ": " (failed.cause) } "." };
                 (components::lead(Severity::Attention, "Rolled back", &note, &changes, &html! {}))
             }
         }
@@ -34,11 +34,13 @@ pub fn render(context: &PageContext, job: &Job, versions: &[Version]) -> Markup 
 
 fn progress(context: &PageContext, job: &Job, deployment: &Deployment, versions: &[Version], changes: &Markup) -> Markup {
     let number = deployment.job.version;
+    let name = context.state.version_name(&job.key, number);
+    let subject = name.capitalized();
     let (severity, heading) = match deployment.status {
-        DeploymentStatus::Paused => (Severity::Attention, format!("The deployment of version {number} is paused")),
-        _ if crate::pages::jobs::actions::is_ready(deployment) => (Severity::Attention, format!("Version {number} waits for promotion")),
-        _ if deployment.groups.values().any(|group| group.unhealthy > 0) => (Severity::Attention, format!("Version {number} is unhealthy")),
-        _ => (Severity::Busy, format!("Deploying version {number}")),
+        DeploymentStatus::Paused => (Severity::Attention, format!("The deployment of {name} is paused")),
+        _ if crate::pages::jobs::actions::is_ready(deployment) => (Severity::Attention, format!("{subject} waits for promotion")),
+        _ if deployment.groups.values().any(|group| group.unhealthy > 0) => (Severity::Attention, format!("{subject} is unhealthy")),
+        _ => (Severity::Busy, format!("Deploying {name}")),
     };
     let note = html! {
         @if let Some(version) = versions.iter().find(|version| version.job.version == number) {

@@ -164,7 +164,10 @@ pub fn header(context: &PageContext, job: &Job, condition: &JobCondition, tab: T
         ),
         ("Parameters", super::records::parameters_of_job(state, job)),
         ("Type", html! { (job.job_type.name()) span class="quiet" { " · priority " (job.priority) } }),
-        ("Version", html! { "v" (job.version) span class="quiet" { " · " (components::time(job.submit_time)) } }),
+        (
+            "Version",
+            html! { (state.version_name(&job.key, job.version).short()) span class="quiet" { " · " (components::time(job.submit_time)) } },
+        ),
         ("Source", sources::of_job(context, &job.key)),
         ("Namespace", html! { @if &*job.key.namespace != "default" { (job.key.namespace) } }),
     ];

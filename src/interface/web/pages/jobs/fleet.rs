@@ -24,7 +24,10 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
     let address = format!("{}/sites", components::job_address(&key));
     let (shown, parts) = Order::new(&address, &[], "").part(&fleet.nodes, search.page);
     let headings = html! { th { "Site" } th class="extra" { "Node" } th class="extra" { "Stage" } th { "Version" } th { "State" } };
-    let sites = components::table(&headings, &html! { @for node in shown { (row(node)) } });
+    let sites = components::table(
+        &headings,
+        &html! { @for node in shown { (row(node, &context.state.version_name(&key, node.job_version).short())) } },
+    );
     let content = html! {
         (facts::header(context, job, &context.state.job_condition(job), Tab::Sites))
         (deployment::render(context, job, &version_history::of(&context.state, &key)))
@@ -35,7 +38,7 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
     Ok(layout::page(context, &format!("Sites of {}", key.id), "/ui/jobs", &content))
 }
 
-fn row(node: &FleetNode) -> Markup {
+fn row(node: &FleetNode, version: &str) -> Markup {
     let severity = match node.state.as_str() {
         "updated" => Severity::Good,
         "failed" => Severity::Bad,
@@ -49,7 +52,7 @@ fn row(node: &FleetNode) -> Markup {
             td class="wraps" { a href=(address) { (node.site) } }
             td class="extra" { (node.node_name) }
             td class="extra" { (node.stage) }
-            td { "v" (node.job_version) }
+            td { (version) }
             td class="wraps" {
                 (severity.label(&node.state.replace('-', " ")))
                 @if let Some(at) = node.until.as_deref().and_then(Timestamp::from_rfc3339) {

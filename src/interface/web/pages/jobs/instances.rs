@@ -96,7 +96,7 @@ fn render_row(context: &PageContext, job: &Job, row: &Allocation, history: Optio
             td class="wraps" { a class="name" href={ "/ui/allocations/" (id) } { (row.group) "[" (row.index) "]" } " " code class="quiet wide" { (row.id.short()) } }
             td class="wraps" { (components::instance(&context.state, row)) }
             td class="wide" {
-                span class=[(row.job.version != job.version).then_some("quiet")] { "v" (row.job.version) }
+                span class=[(row.job.version != job.version).then_some("quiet")] { (context.state.version_name(&job.key, row.job.version).short()) }
                 @if row.is_canary() { " " span class="tag" { "canary" } }
             }
             td class="wraps" { (crate::pages::allocations::node(context, row)) }

@@ -9,6 +9,7 @@ use crate::components::{self, Severity};
 use pannier_api::VisibleState;
 use pannier_model::actor::ActorKind;
 use pannier_model::{DeploymentStatus, Job, JobKey, Text};
+use pannier_state::projects::VersionName;
 
 /// Number of versions on the job's page.
 const MAX_SHOWN: usize = 7;
@@ -30,6 +31,7 @@ pub enum Outcome {
 
 pub struct Version {
     pub job: Arc<Job>,
+    pub name: VersionName,
     pub outcome: Outcome,
     /// Why it failed. May be empty.
     pub cause: Text,
@@ -84,12 +86,13 @@ pub fn of(state: &VisibleState, key: &JobKey) -> Vec<Version> {
         }
         let restores = job.revert().map(|revert| revert.target).or_else(|| restored(job, older));
         let change = match (restores, older.first()) {
-            (Some(number), _) => format!("rollback to v{number}"),
+            (Some(number), _) => format!("rollback to {}", state.version_name(key, number).short()),
             _ if is_automatic(job) => "rollback".to_owned(),
             (None, Some(before)) if before.version + 1 == job.version => change(before, job),
             _ => if job.version == 0 { "first version" } else { "" }.to_owned(),
         };
-        versions.push(Version { job: Arc::clone(job), outcome, cause, restores, change });
+        let name = state.version_name(key, job.version);
+        versions.push(Version { job: Arc::clone(job), name, outcome, cause, restores, change });
     }
     versions
 }
@@ -170,11 +173,7 @@ fn change(before: &Job, job: &Job) -> String {
 }
 
 pub fn markers(versions: &[Version]) -> Vec<Marker> {
-    let marker = |version: &Version| Marker {
-        at: version.job.submit_time,
-        label: format!("v{}", version.job.version),
-        is_failure: version.is_broken(),
-    };
+    let marker = |version: &Version| Marker { at: version.job.submit_time, label: version.name.short(), is_failure: version.is_broken() };
     versions.iter().map(marker).collect()
 }
 
@@ -186,7 +185,7 @@ pub fn section(job: &Job, versions: &[Version]) -> Markup {
     let rows = html! {
         @for version in versions.iter().take(MAX_SHOWN) {
             tr {
-                td { a class="name" href={ (address) "#v" (version.job.version) } { "v" (version.job.version) } }
+                td { a class="name" href={ (address) "#v" (version.job.version) } { (version.name.short()) } }
                 td { (version.state()) }
                 td class="text" { (version.change) }
                 td class="wide wraps" { (version.submitter()) }

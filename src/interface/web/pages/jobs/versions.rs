@@ -9,9 +9,11 @@ use crate::action::Action;
 use crate::components::{Severity, encoded_segment, job_arguments};
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::jobs::facts::Tab;
+use crate::pages::projects::releases;
 use crate::{Search, components, layout};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
+use pannier_state::projects::VersionName;
 use pannier_wire::types::diff::JobDiff;
 use pannier_wire::types::job::JobVersionsResponse;
 use pannier_wire::types::status::DiffType;
@@ -36,13 +38,13 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
         @for version in &versions {
             section class="card version" id={ "v" (version.job.version) } {
                 header class="row" {
-                    h2 { "Version " (version.job.version) } " " (version.state()) " "
+                    h2 { (version.name.capitalized()) } " " (version.state()) " "
                     @if version.job.version == job.version { span class="tag" { "newest" } " " }
                     span class="quiet" {
                         @if !version.change.is_empty() { (version.change) " · " }
                         (version.submitter()) ", " (components::time(version.job.submit_time))
                     }
-                    @if can_go_back(version, &versions) { div class="actions end" { (go_back(context, &key, version.job.version)) } }
+                    @if can_go_back(version, &versions) { div class="actions end" { (go_back(context, version)) } }
                 }
                 @if !version.cause.is_empty() { p class="foot" { (version.cause) "." } }
                 @for release in found.releases.iter().filter(|release| release.version == version.job.version) {
@@ -62,7 +64,18 @@ fn can_go_back(version: &Version, all: &[Version]) -> bool {
     !is_current && !version.job.stop && !version.is_broken() && (same().any(|other| other.job.stable) || !same().any(Version::is_broken))
 }
 
-fn go_back(context: &PageContext, key: &JobKey, number: u64) -> Markup {
+/// A project goes back as a whole, on the page of a release.
+fn go_back(context: &PageContext, version: &Version) -> Markup {
+    match (version.name, version.job.project_key()) {
+        (VersionName::Release(number), Some(project)) => {
+            html! { a class="button" href=(releases::address(&project, number)) { "Go back to release " (number) "…" } }
+        }
+        (VersionName::Version(number), _) => revert(context, &version.job.key, number),
+        _ => html! {},
+    }
+}
+
+fn revert(context: &PageContext, key: &JobKey, number: u64) -> Markup {
     let action = Action {
         name: "revert-job",
         target: &number.to_string(),
@@ -91,6 +104,7 @@ fn numbers(found: &JobVersionsResponse) -> Vec<u64> {
 /// The form that selects two versions, and their differences.
 async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search: &Search) -> Result<Markup, RequestError> {
     let [from, to] = [&search.from, &search.to].map(|text| text.parse().ok().filter(|number| stored.contains(number)));
+    let name_of = |number: u64| context.state.version_name(key, number).to_string();
     let result = match from.zip(to) {
         Some((from, to)) => {
             let found: JobVersionsResponse = context.get(&format!("{}&diff_version={from}", api_path(key))).await?;
@@ -99,7 +113,7 @@ async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search:
             let diff = diff.and_then(|(_, diff)| serde_json::from_value::<JobDiff>(diff).ok()).filter(|diff| diff.r#type != DiffType::None);
             html! {
                 section class="card version plan" {
-                    header { h2 { "From version " (from) " to " (to) } }
+                    header { h2 { "From " (name_of(from)) " to " (name_of(to)) } }
                     @if let Some(diff) = diff { (difference::render(&diff)) } @else { p class="foot" { "No changes." } }
                 }
             }
@@ -110,8 +124,8 @@ async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search:
     };
     Ok(html! {
         form class="filter" {
-            @for (name, label, selected) in [("from", "From version ", from.or(stored.last().copied())), ("to", "to ", to)] {
-                label { (label) select name=(name) { @for number in stored { option selected[selected == Some(*number)] { (number) } } } }
+            @for (name, label, selected) in [("from", "From ", from.or(stored.last().copied())), ("to", "to ", to)] {
+                label { (label) select name=(name) { @for number in stored { option value=(number) selected[selected == Some(*number)] { (name_of(*number)) } } } }
             }
             button { "Compare" }
         }

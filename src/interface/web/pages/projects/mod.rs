@@ -5,7 +5,7 @@ mod line_difference;
 pub mod plan;
 pub mod project;
 pub mod release;
-mod releases;
+pub mod releases;
 mod service_table;
 mod services;
 

@@ -40,6 +40,10 @@ pub struct JobRelease {
     pub changes: Vec<String>,
     /// What a revert has restored and what it has left, for people.
     pub notes: Vec<String>,
+    /// The first stored release of its Compose project that has the version.
+    pub project_release: Option<u64>,
+    /// The failed release of its Compose project that the version has undone.
+    pub undone_release: Option<u64>,
 }
 
 /// The name of a version.
