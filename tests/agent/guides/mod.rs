@@ -1,4 +1,4 @@
-//! Runs each block of the short guides of the manual.
+//! Runs each block of the guide `postgres-upgrade.md`. The cluster's test `story` follows the other guides.
 
 mod shop;
 
@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 
 use pannier_kit::containers::can_run;
 use pannier_kit::{crash, must, program, servers};
-use serde_json::json;
 
 use crate::compose_up::{PROGRAMS, Project};
 
@@ -36,18 +35,17 @@ struct Shell<'a> {
 }
 
 impl<'a> Shell<'a> {
-    fn new(project: &'a Project, user: &str) -> Self {
-        let home = project.path(user);
+    fn of_operator(project: &'a Project) -> Self {
+        let home = project.path("operator");
         fs::create_dir(&home).expect("a home directory");
         symlink(program(), home.join("pannier")).expect("a link to the program");
-        let environment = vec![("HOME", home.display().to_string()), ("PATH", format!("{}:/usr/bin:/bin", home.display()))];
+        let environment = vec![
+            ("HOME", home.display().to_string()),
+            ("PATH", format!("{}:/usr/bin:/bin", home.display())),
+            ("PANNIER_ADDR", project.agent.address()),
+            ("PANNIER_TOKEN", project.agent.token.clone()),
+        ];
         Self { project, environment }
-    }
-
-    fn of_operator(project: &'a Project) -> Self {
-        let mut shell = Self::new(project, "operator");
-        shell.environment.extend([("PANNIER_ADDR", project.agent.address()), ("PANNIER_TOKEN", project.agent.token.clone())]);
-        shell
     }
 
     fn command(&self, script: &str) -> Command {
@@ -72,36 +70,6 @@ impl<'a> Shell<'a> {
         let script = format!(r#"pannier compose -p {project_name} exec -T web sh -c 'psql "$DATABASE_URL" -qAtc "$0"' "{statement}""#);
         self.run(&script).trim().to_owned()
     }
-}
-
-#[test]
-fn staging_gets_a_copy_of_the_data_and_leaves_production_alone() {
-    if !can_run(&PROGRAMS) {
-        return;
-    }
-    let Some(programs) = servers::postgres() else { return };
-    let [differences, settings, copy, start, stop, remove] = all_blocks("staging");
-    let project = Project::with(shop::start_agent);
-    let operator = Shell::of_operator(&project);
-    shop::deploy(&operator, &shop::push_new_postgres(&project, &programs));
-    let production = project.running();
-
-    project.write("compose.staging.yaml", &differences);
-    project.write("staging.env", &settings);
-    operator.run(&copy);
-    assert_eq!(project.agent.get("/v1/project/staging/defaults")["Defaults"], "docker");
-    assert!(operator.run(&start).contains("staging.example.org"));
-    operator.sql("staging", "insert into orders values ('test')");
-    assert_eq!(operator.sql("staging", ORDERS), "bell test");
-
-    operator.run(&stop);
-    operator.run(copy.lines().last().unwrap());
-    operator.run(&start);
-    assert_eq!(operator.sql("staging", ORDERS), "bell");
-
-    operator.run(&remove);
-    assert_eq!(operator.sql("shop", ORDERS), "bell");
-    assert_eq!(project.running(), production);
 }
 
 #[test]
@@ -136,40 +104,4 @@ fn postgres_keeps_its_rows_in_a_major_upgrade_and_can_go_back() {
     operator.run("pannier compose up --wait --switch-volumes");
     operator.run(&clean_up);
     assert_eq!(operator.sql("shop", ORDERS), "bell lamp");
-}
-
-#[test]
-fn a_colleague_deploys_with_a_volume_and_has_no_access_after_leaving() {
-    if !can_run(&PROGRAMS) {
-        return;
-    }
-    let [invite, connect, deploy, revoke, rotate] = all_blocks("colleagues");
-    let project = Project::with(crate::acl::start);
-    let operator = Shell::of_operator(&project);
-    project.write("team.policy.hcl", &block_with("access", "namespace \"team\""));
-    operator.run(&block_with("access", "team.policy.hcl"));
-    let image = project.registry.push("app:1", &json!({}));
-    let web = json!({
-        "image": image,
-        "command": "sleep 600",
-        "stop_signal": "SIGKILL",
-        "environment": {"API_KEY": "${API_KEY:?}"},
-        "volumes": ["data:/data"],
-        "healthcheck": {"test": "test -d /data", "interval": "200ms"},
-    });
-    project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}, "volumes": {"data": {}}}).to_string());
-
-    operator.run(&invite);
-    let alice = Shell::new(&project, "alice");
-    alice.run(&connect.replace("https://pannier.example.org:443", &project.agent.address()));
-    alice.run(&deploy);
-    alice.run("pannier compose exec -T web sh -c 'echo $API_KEY > /data/key'");
-    alice.assert_refused("pannier var put -namespace default a b=c", "403");
-    alice.assert_refused("pannier acl token create -policy team", "403");
-
-    assert!(operator.run(&revoke).contains("nomad/jobs/shop"));
-    alice.assert_refused("pannier compose ps", "403");
-    operator.run(&rotate);
-    let keys = operator.run("pannier compose -namespace team exec -T web sh -c 'cat /data/key; echo $API_KEY'");
-    assert_eq!(keys, "FIRST_KEY\nSECOND_KEY\n");
 }

@@ -56,8 +56,9 @@ pub(super) fn push_postgres(project: &Project, name: &str, root: &Path, share: &
 pub(super) fn deploy(operator: &Shell<'_>, image: &str) {
     // The default schedule would start a backup in a test that runs at midnight.
     let backup = json!({"target": backup_directory(&operator.project.agent), "cron": "0 0 29 2 *"}).to_string();
+    let built = format!("image: {image}");
     let substitutions = [
-        ("registry.example.org/shop:1.0", image),
+        ("build: .", built.as_str()),
         ("postgres:17-trixie", image),
         ("/var/lib/postgresql/data", "/data"),
         ("s3://acme-backups", backup.as_str()),

@@ -1,7 +1,9 @@
-//! Follows the guide `first-site.md` word for word: the Compose file and all commands come from the page. `site.rs` lists what differs.
+//! Follows the guides word for word on one cluster: the import of `from-docker.md`, `first-site.md`, and the guides that build on it. The
+//! Compose files and the commands come from the pages. `site.rs` lists what differs.
 
 mod second_guide;
 mod site;
+mod team;
 mod terminal;
 
 use std::fs;
@@ -11,10 +13,10 @@ use pannier_kit::comes_true;
 use pannier_kit::guide::Guide;
 use serde_json::Value;
 
-use self::site::{SUBSTITUTIONS, Site};
+use self::site::{SUBSTITUTIONS, Site, image};
 use self::terminal::{SCRIPTS, Terminal};
 
-const MAX_LINES: usize = 22;
+const MAX_LINES: usize = 23;
 const DOCTOR: &str = "sudo pannier doctor -cluster\n";
 const VISITORS: [&str; 2] = ["a", "b"];
 
@@ -26,6 +28,11 @@ fn requests(site: &Site, visitor: &str) -> Vec<String> {
 
 fn all_requests(site: &Site) -> Vec<String> {
     VISITORS.iter().flat_map(|visitor| requests(site, visitor)).collect()
+}
+
+/// Starts a visitor. `address` is the only one that it connects to, or empty.
+fn start_visitor(site: &Site, visitor: &str, address: &str) {
+    site.outside().run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} {address} >{visitor} 2>&1 &\necho $! >>pids"));
 }
 
 fn failed(requests: &[String]) -> Vec<&String> {
@@ -59,6 +66,28 @@ fn wait_for(site: &Site, url: &str) {
     }
 }
 
+/// Waits until the URL has this line.
+fn wait_for_line(site: &Site, url: &str, expected: &str) {
+    let machine = site.machines()[0].0;
+    let has_line = || get(site, machine, url).1.lines().any(|line| line == expected);
+    assert!(comes_true(has_line), "{url} lacks {expected:?}: {}", get(site, machine, url).1);
+}
+
+fn wait_for_standbys(machine: Terminal<'_>) {
+    for volume in ["shop_data", "shop_uploads"] {
+        let status = || machine.try_run(&format!("pannier volume status {volume}")).1;
+        assert!(comes_true(|| status().contains("s old")), "{}", status());
+    }
+}
+
+/// Imports the uploads that the project has in Docker, with the command that the page shows for another volume.
+fn import_uploads(machine: Terminal<'_>) {
+    let page = include_str!("../../../src/manual/from-docker.md");
+    let import = page.lines().find(|line| line.starts_with("sudo pannier volume import shop_data ")).expect("the page has the command");
+    let directory = "/var/lib/docker/volumes/shop_uploads/_data";
+    machine.run(&format!("mkdir -p {directory}\necho imported >{directory}/old\n{}", import.replace("shop_data", "shop_uploads")));
+}
+
 /// `doctor -cluster` must fail, and have lines that begin like these.
 fn assert_doctor_fails(machine: Terminal<'_>, lines: &[&str]) {
     let (has_passed, output) = machine.try_run(DOCTOR);
@@ -68,7 +97,7 @@ fn assert_doctor_fails(machine: Terminal<'_>, lines: &[&str]) {
 /// Runs the lines that add the alert channel and the backups. The cluster passes the checklist only after them.
 fn complete_the_checklist(machine: Terminal<'_>, lines: &str) {
     let missing = [
-        "broken   volume backups   shop_data has never been backed up: `pannier volume backup shop_data`",
+        "broken   volume backups   shop_data",
         "broken   state backup     the jobs and variables have no backup: `pannier operator backup enable TARGET`",
         "broken   alert channel    no alert is sent",
     ];
@@ -79,16 +108,22 @@ fn complete_the_checklist(machine: Terminal<'_>, lines: &str) {
     assert!(machine.run(DOCTOR).contains("fine     access control"));
 }
 
-/// Changes the image in the Compose file, and runs the lines in the developer's clone. Returns their output.
-fn release(site: &Site, old: &str, new: &str, lines: &str) -> String {
-    let work = site.repository.work();
-    site.repository.write("compose.yaml", &fs::read_to_string(work.join("compose.yaml")).expect("the Compose file").replace(old, new));
-    site.outside().run(&format!("cd {}\n{lines}", work.display()))
+/// Replaces a text in a file of the developer's clone, and runs the lines there. Returns their output.
+fn release(site: &Site, file: &str, old: &str, new: &str, lines: &str) -> String {
+    let text = fs::read_to_string(site.repository.work().join(file)).expect("the file");
+    site.repository.write(file, &text.replace(old, new));
+    develop(site, lines)
+}
+
+/// Runs the lines in the developer's clone. Returns their output.
+fn develop(site: &Site, lines: &str) -> String {
+    site.outside().run(&format!("cd {}\n{lines}", site.repository.work().display()))
 }
 
 /// Cuts off a machine without the database, if possible the leader, until the cluster has noticed it. Then brings it back.
 ///
 /// The connections of [`VISITORS`] to that machine hang, so their requests do not count. Each other machine gets a visitor of its own.
+/// All visitors leave at the end.
 fn lose_another_machine(site: &Site, database: &str, release: &str) {
     let (_, observer) = site.machines().into_iter().find(|(name, _)| *name == database).expect("the database's machine");
     let api = |path: &str| serde_json::from_str::<Value>(&observer.try_run(&format!("pannier operator api {path}")).1).unwrap_or_default();
@@ -106,8 +141,7 @@ fn lose_another_machine(site: &Site, database: &str, release: &str) {
     let (lost, kept) = if site.cluster.agent(others[0]).ip == leader_ip { (others[0], others[1]) } else { (others[1], others[0]) };
     let visitors = ["c", "d"];
     for (visitor, machine) in visitors.into_iter().zip([database, kept]) {
-        let ip = &site.cluster.agent(machine).ip;
-        site.outside().run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} {ip} >{visitor} 2>&1 &\necho $! >>pids"));
+        start_visitor(site, visitor, &site.cluster.agent(machine).ip);
     }
     assert_visitors_served_by(site, visitors, release);
 
@@ -127,7 +161,7 @@ fn lose_another_machine(site: &Site, database: &str, release: &str) {
 }
 
 #[test]
-fn the_first_guide_works_as_written() {
+fn the_guides_work_as_written_on_one_cluster() {
     let Some(mut site) = Site::new() else { return };
     let (mut guide, started) = (Guide::open("first-site"), Instant::now());
     SUBSTITUTIONS.iter().for_each(|(text, value)| guide.substitute(text, value));
@@ -140,15 +174,21 @@ fn the_first_guide_works_as_written() {
     assert!(!output.contains("already a member"), "{output}");
     assert!(first.run("./pannier install -dry-run -server -bootstrap").contains("already a member"));
 
-    site.repository.commit("Release 1.0", &[("compose.yaml", &guide.file("`compose.yaml` of the project:"))]);
+    let (compose_file, dockerfile) = (guide.file("`compose.yaml` of the project:"), format!("FROM {}\n", image("1.0")));
+    site.repository.commit("Release 1.0", &[("compose.yaml", &compose_file), ("Dockerfile", &dockerfile)]);
     site.repository.git(&["branch", "--set-upstream-to", "origin/main"]);
-    first.run(&format!("git clone -q {} shop", site.repository.work().display()));
+    first.run(&format!("git clone -q {} shop\necho API_KEY=FIRST_KEY >shop/.env", site.repository.work().display()));
+    import_uploads(first);
     let output = first.run(&format!("cd shop\n{}", guide.typed("On the first machine, in a clone of the project:", 1)));
-    assert!(output.contains("https://shop.example.org") && output.to_lowercase().matches("warning").count() <= 1, "{output}");
+    // Each standby has a warning.
+    assert!(output.contains("https://shop.example.org") && output.to_lowercase().matches("warning").count() <= 2, "{output}");
     assert!(output.contains("a standby takes over"), "{output}");
+    // The services restart once when the imported volume gets its standby.
+    wait_for_standbys(first);
     wait_for(&site, "https://shop.example.org/health");
+    first.run("pannier compose -p shop exec -T web sh -c 'echo uploaded >/app/uploads/new'");
     for visitor in VISITORS {
-        site.outside().run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} >{visitor} 2>&1 &"));
+        start_visitor(&site, visitor, "");
     }
     assert_served_by(&site, "1.0");
 
@@ -161,20 +201,24 @@ fn the_first_guide_works_as_written() {
     let (_, output) = site.outside().try_run(&format!("set -a\n{variables}pannier var get backup"));
     assert!(output.contains("Permission denied"), "{output}");
 
-    guide.says("Change `shop:1.0` to `shop:1.1` in `compose.yaml`.");
-    let output = release(&site, "shop:1.0", "shop:1.1", &guide.typed("On your own computer:", 1));
+    guide.says("Change the code of the application.");
+    let output = release(&site, "Dockerfile", "shop:1.0", "shop:1.1", &guide.typed("On your own computer:", 1));
     assert!(output.contains("exit code 0"), "{output}");
     assert!(comes_true(|| first.try_run("pannier compose -p shop ps").1.matches("web-1").count() == 1), "the old release stops");
+    wait_for_line(&site, "https://shop.example.org/key", "FIRST_KEY");
     assert_served_by(&site, "1.1");
 
-    guide.says("Change `shop:1.1` to `shop:1.2`");
-    let output = release(&site, "shop:1.1", "shop:1.2", &guide.typed("On your own computer:", 1));
+    guide.says("Change the code so that its health check fails.");
+    let output = release(&site, "Dockerfile", "shop:1.1", "shop:1.2", &guide.typed("On your own computer:", 1));
     assert!(output.contains("exit code 1") && output.contains("The previous version runs again"), "{output}");
     assert!(output.contains("404 Not Found"), "the output of the check is missing: {output}");
     assert_served_by(&site, "1.1");
 
-    let output = release(&site, "backup: http://10.77.0.4:9000/acme-backups", "", "git commit -am 'End the backups'\ngit push");
+    let backup = "backup: http://10.77.0.4:9000/acme-backups";
+    let output = release(&site, "compose.yaml", backup, "", "git commit -am 'End the backups'\ngit push");
     assert!(output.contains("exit code 1") && output.contains("its removal ends the backups"), "{output}");
+    guide.says("Revert the commit before you go on.");
+    develop(&site, "git revert --no-edit HEAD HEAD~1");
 
     let before_backup = all_requests(&site);
     complete_the_checklist(first, &guide.typed("On the first machine:", 1));
@@ -182,20 +226,29 @@ fn the_first_guide_works_as_written() {
     assert_eq!(failed(&all_requests(&site)), Vec::<&String>::new());
 
     guide.says("The site stays up if one of the other");
-    let allocations: Vec<Value> = serde_json::from_str(&first.try_run("pannier operator api /v1/job/shop/allocations").1).unwrap();
-    let database = allocations[0]["NodeName"].as_str().unwrap();
-    lose_another_machine(&site, database, "1.1");
+    lose_another_machine(&site, &site.database_machine(), "1.1");
+
+    // These guides come before the power cut, because they need all three machines.
+    second_guide::follow(&site);
+    team::follow(&site);
 
     guide.says("Switch off the machine that runs the database");
-    assert!(comes_true(|| first.try_run("pannier volume status shop_data").1.contains("s old")), "the standby has a copy");
-    site.cluster.cut_power(database);
+    wait_for_standbys(first);
+    let (database, last_visitors) = (site.database_machine(), ["e", "f"]);
+    for visitor in last_visitors {
+        start_visitor(&site, visitor, "");
+    }
+    assert_visitors_served_by(&site, last_visitors, "1.1");
+    site.cluster.cut_power(&database);
     let switched_off = Instant::now();
     wait_for(&site, "https://shop.example.org/cgi-bin/orders");
     eprintln!("the site was back after {:?}", switched_off.elapsed());
     let is_told = || site.webhook.bodies("POST /services/").iter().any(|body| body.contains("shop_data has failed over"));
     assert!(comes_true(is_told), "{:?}", site.webhook.bodies(""));
     assert!(site.machines()[0].1.run(&guide.typed("On a machine that is left:", 1)).contains("has failed over"));
-    assert_served_by(&site, "1.1");
+    assert_visitors_served_by(&site, last_visitors, "1.1");
+    wait_for_line(&site, "https://shop.example.org/uploads/old", "imported");
+    wait_for_line(&site, "https://shop.example.org/uploads/new", "uploaded");
     let (_, rows) = get(&site, site.machines()[0].0, "https://shop.example.org/cgi-bin/orders");
     let is_lost = |request: &&String| !rows.lines().any(|row| request.split(' ').next() == Some(row));
     assert_eq!(before_backup.iter().find(is_lost), None, "{rows}");
@@ -206,7 +259,5 @@ fn the_first_guide_works_as_written() {
 
     assert!(!guide.has_more_blocks() && guide.lines <= MAX_LINES, "{} lines", guide.lines);
     Guide::open("first-site").says(&format!("It takes {} lines beside the Compose file", guide.lines));
-    let all = all_requests(&site);
-    let (lines, failures) = (guide.lines, failed(&all).len());
-    eprintln!("{lines} lines in {:?}; {failures} of {} requests failed, all while a machine was down", started.elapsed(), all.len());
+    eprintln!("all guides took {:?}", started.elapsed());
 }

@@ -1,11 +1,16 @@
 # The entry point of the application's image. The release 1.2 fails its health check and every request.
 set -e
-if [ "$1" = migrate ]; then
-    exec psql "$DATABASE_URL" -c "create table if not exists orders (name text)"
-fi
+case $1 in
+migrate) exec psql "$DATABASE_URL" -c "create table if not exists orders (name text)" ;;
+./report) exec psql "$DATABASE_URL" -Atc "select count(*) || ' orders' from orders" ;;
+worker) exec sleep 86400 ;;
+esac
+echo Traceback of an old error
 busybox mkdir -p /tmp/site/cgi-bin
 cd /tmp/site
 [ "$RELEASE" = 1.2 ] || echo well >health
+echo "$API_KEY" >key
+busybox ln -sfn /app/uploads uploads
 cat >cgi-bin/orders <<'END'
 #!/bin/sh
 query="select name from orders"

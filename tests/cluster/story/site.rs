@@ -10,19 +10,20 @@ use pannier_kit::comes_true;
 use pannier_kit::containers::{Registry, can_run, postgres_files};
 use pannier_kit::git::Repository;
 use pannier_kit::webhook::Webhook;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::terminal::{SCRIPTS, Terminal};
+use crate::network;
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
 /// The address of the machine with the CA, the name server, the registry, the bucket, the webhook, the pipeline and the visitors.
 const OUTSIDE: &str = "10.77.0.4";
 
-/// All that differs from the page. Beside these, [`agent_settings`] are added, and `systemctl.py` stands in for systemd.
-pub const SUBSTITUTIONS: [(&str, &str); 7] = [
+/// All that differs from the page. Beside these, [`agent_settings`] are added, `systemctl.py` stands in for systemd, and `builder.py` for
+/// Docker.
+pub const SUBSTITUTIONS: [(&str, &str); 6] = [
     ("10.0.0.", "10.77.0."),
-    ("registry.example.org/", "10.77.0.4:5000/"),
     ("postgres:17", "10.77.0.4:5000/postgres:17"),
     ("s3://", "http://10.77.0.4:9000/"),
     ("-webhook https://hooks.slack.com/", "-format slack -webhook http://10.77.0.4:8000/"),
@@ -30,6 +31,14 @@ pub const SUBSTITUTIONS: [(&str, &str); 7] = [
     ("start_period: 1m", "start_period: 0s"),
     ("=PASSWORD", "=Xk39fq2z"),
 ];
+
+/// The password of the database in [`SUBSTITUTIONS`].
+pub const DB_PASSWORD: &str = "Xk39fq2z";
+
+/// The image of a release of the application. The project's Dockerfile only names it.
+pub fn image(release: &str) -> String {
+    format!("{OUTSIDE}:5000/shop:{release}")
+}
 
 /// The test's CA, its registry without TLS, and a control group for each machine, since they share a kernel.
 fn agent_settings(ca: &TestCa, cgroup: &str) -> String {
@@ -50,7 +59,7 @@ impl Site {
     /// `None`: a program is missing, which is reported.
     pub fn new() -> Option<Self> {
         let programs = ["busybox", "docker-registry", "git", "mkfs.btrfs", "nft", "python3", "rclone", "skopeo", "unshare"];
-        if !can_run(&programs) || !acme::is_installed() {
+        if !can_run(&programs) || !acme::is_installed() || !network::is_possible() {
             return None;
         }
         let programs = pannier_kit::servers::postgres()?;
@@ -67,7 +76,7 @@ impl Site {
         let registry = Registry::start_at(format!("{OUTSIDE}:5000"));
         let script = |name: &str| fs::read_to_string(format!("{SCRIPTS}/{name}")).expect("a script");
         let (path, postgres) = (format!("PATH=/bin:{programs}"), script("postgres.sh"));
-        let environment = [path.clone(), format!("ENTRYPOINT={postgres}")];
+        let environment = [path.clone(), "PGHOST=/tmp".to_owned(), format!("ENTRYPOINT={postgres}")];
         let config = json!({"Env": environment, "Entrypoint": ["sh", "-c", postgres], "StopSignal": "SIGINT"});
         registry.push_with("postgres:17-trixie", &config, &server_files);
         for release in ["1.0", "1.1", "1.2"] {
@@ -94,13 +103,27 @@ impl Site {
         Some(Self { repository: Repository::create(), webhook, _registry: registry, _ca: ca, cluster })
     }
 
-    /// After each push, the Git server runs the step in a new clone. `git push` waits for it, and prints its output and exit code.
+    /// After each push, the Git server runs the step in a new clone, with a builder that has no images. `git push` waits for it, and prints
+    /// its output and exit code.
     pub fn add_pipeline(&self, variables: &str, step: &str) {
         let hook = self.repository.work().join("../shop.git/hooks/post-receive");
-        let checkout = "unset GIT_DIR\nclone=$(mktemp -d)\ngit clone -q . \"$clone\"\ncd \"$clone\"";
+        let checkout = "unset GIT_DIR\nclone=$(mktemp -d)\ngit clone -q . \"$clone\"\ncd \"$clone\"\nHOME=$(mktemp -d)";
         fs::create_dir_all(hook.parent().expect("a directory")).expect("the directory of hooks");
         fs::write(&hook, format!("#!/bin/sh\n{checkout}\nset -a\n{variables}{step}echo \"exit code $?\"\n")).expect("the hook");
         fs::set_permissions(hook, fs::Permissions::from_mode(0o755)).expect("the mode is set");
+    }
+
+    /// The allocations of the project `shop` that run, and are not being stopped.
+    pub fn running(&self) -> Vec<Value> {
+        let (_, list) = self.machines()[0].1.try_run("pannier operator api /v1/job/shop/allocations");
+        let allocations: Vec<Value> = serde_json::from_str(&list).expect("a list of allocations");
+        allocations.into_iter().filter(|row| row["ClientStatus"] == "running" && row["DesiredStatus"] == "run").collect()
+    }
+
+    /// The name of the machine that runs the database.
+    pub fn database_machine(&self) -> String {
+        let database = self.running().into_iter().find(|row| row["TaskGroup"] == "db").expect("the database runs");
+        database["NodeName"].as_str().expect("a name").to_owned()
     }
 
     pub fn outside(&self) -> Terminal<'_> {

@@ -28,6 +28,7 @@ impl Terminal<'_> {
         let mut command = self.0.command("bash");
         command.args(["-ec", &format!("exec 2>&1\nsudo() {{ \"$@\"; }}\ncd\n{lines}")]);
         command.env_clear().env("PATH", format!("/usr/local/bin:{path}")).env("HOME", home).env("TMPDIR", home);
+        command.env("PANNIER_BUILDER", format!("{SCRIPTS}/builder.py"));
         // Only the visitors' machine has this file.
         let output = command.env("SSL_CERT_FILE", home.join("roots.pem")).output().expect("nsenter runs");
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
