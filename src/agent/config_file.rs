@@ -98,6 +98,23 @@ fn forbids_paths(config: &AgentConfig, file: &Value) -> bool {
     reading::merge_weakly(&mut trial, file).is_ok() && !trial.plugin.docker.config.volumes.enabled
 }
 
+/// Whether a file says which privileges containers get. Unlike the defaults, that also applies to root.
+fn decides_privileges(config: &AgentConfig, file: &Value) -> bool {
+    let standard = AgentConfig::default().plugin.docker.config.allow_caps;
+    // A setting of the file has the same value afterwards, whichever it had before.
+    let [from_closed, from_open] = [(false, standard.without(standard)), (true, standard)].map(|(is_allowed, capabilities)| {
+        let mut trial = config.clone();
+        let docker = &mut trial.plugin.docker.config;
+        (docker.allow_privileged, docker.allow_seccomp_profiles, docker.allow_caps) = (is_allowed, is_allowed, capabilities);
+        reading::merge_weakly(&mut trial, file).ok().map(|()| trial.plugin.docker.config)
+    });
+    from_closed.zip(from_open).is_some_and(|(one, other)| {
+        one.allow_privileged == other.allow_privileged
+            || one.allow_seccomp_profiles == other.allow_seccomp_profiles
+            || one.allow_caps == other.allow_caps
+    })
+}
+
 /// Applies the text of a file. Returns everything that is wrong with it; in that case `config` is unchanged.
 fn apply_text(config: &mut AgentConfig, text: &str, name: &str) -> Vec<Diagnostic> {
     let read = ConfigText::read(text, name).and_then(|source| Ok((source.value()?, source)));
@@ -111,6 +128,11 @@ fn apply_text(config: &mut AgentConfig, text: &str, name: &str) -> Vec<Diagnosti
         let mut changed = config.clone();
         if forbids_paths(config, &value) {
             changed.plugin.docker.config.volumes.operator_paths = false;
+            // A privileged container reaches all paths.
+            changed.plugin.docker.config.operator_privileges = false;
+        }
+        if decides_privileges(config, &value) {
+            changed.plugin.docker.config.operator_privileges = false;
         }
         match reading::merge_weakly(&mut changed, &value).and_then(|()| check(&changed)) {
             Ok(()) if problems.is_empty() => {

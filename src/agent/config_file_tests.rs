@@ -46,6 +46,19 @@ fn a_dev_agent_is_server_and_node_whatever_its_files_are_for() {
 }
 
 #[test]
+fn a_written_limit_also_applies_to_root() {
+    let grants = |setting: &str| {
+        let config = read(&format!("plugin \"docker\" {{\nconfig {{\n{setting}\n}}\n}}\n")).unwrap();
+        config.plugin.docker.config.operator_privileges
+    };
+    assert!(grants("pids_limit = 9"));
+    for setting in ["allow_privileged = false", "allow_caps = [\"chown\"]", "allow_seccomp_profiles = true", "volumes { enabled = false }"]
+    {
+        assert!(!grants(setting), "{setting}");
+    }
+}
+
+#[test]
 fn later_files_win() {
     let first = read(r#"{"datacenter": "a", "client": {"enabled": true, "reserved": {"memory": 64}}}"#).unwrap();
     let config = with(&first, r#"{"datacenter": "b", "server": {"heartbeat_grace": "3s"}}"#).unwrap();

@@ -160,6 +160,13 @@ impl Block {
         self.put(name, value.into(), None);
     }
 
+    /// Keeps a value that is already set.
+    pub fn set_default(&mut self, name: &str, value: impl Into<Expression>) {
+        if self.attributes.iter().all(|known| known.name != name) {
+            self.set(name, value);
+        }
+    }
+
     pub fn set_at(&mut self, name: &str, value: impl Into<Expression>, place: Place) {
         self.put(name, value.into(), Some(place));
     }

@@ -43,8 +43,10 @@ impl Interpolation<'_> {
     /// The whole `config` of a task. The servers check who may set `operator_paths`, and they cannot see a computed key.
     pub(crate) fn task_config(&self, written: &ConfigValue) -> Result<ConfigValue, String> {
         let config = self.config(written);
-        if config.get(operator_paths::KEY).is_some() && written.get(operator_paths::KEY).is_none() {
-            return Err("the key `operator_paths` cannot come from a variable: write it in the job".to_owned());
+        for key in [operator_paths::KEY, operator_paths::PRIVILEGES_KEY] {
+            if config.get(key).is_some() && written.get(key).is_none() {
+                return Err(format!("the key `{key}` cannot come from a variable: write it in the job"));
+            }
         }
         Ok(config)
     }

@@ -234,6 +234,9 @@ pub fn first_release(job: &Job, group: &TaskGroup) -> Option<&'static str> {
     if group.tasks.iter().any(|task| job.needs_run_text_release(task)) {
         return Some(pannier_model::run_text::RELEASE);
     }
+    if group.has_operator_privileges() {
+        return Some(pannier_model::operator_paths::PRIVILEGES_RELEASE);
+    }
     if has_keys_of_docker_defaults(group) {
         return Some(pannier_model::project::Defaults::DOCKER_RELEASE);
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Group;
+use super::privileges::Privileges;
 use super::references::References;
 use crate::field::{Field, Fields, size};
 use crate::hcl::{Block, Expression, quoted};
@@ -28,7 +29,8 @@ const NODE_MUST_ALLOW: &str = "the node must allow it: see `pannier docs contain
 const STANDARD_CAPABILITIES: &str =
     "audit_write chown dac_override fowner fsetid kill mknod net_bind_service setfcap setgid setpcap setuid sys_chroot";
 
-pub fn convert(service: &Fields<'_>, group: &mut Group<'_>) {
+/// Returns the keys that a node does not allow by default.
+pub fn convert<'a>(service: &Fields<'a>, group: &mut Group<'_>) -> Privileges<'a> {
     command_line(service, group);
     if let Some(user) = service.text("user") {
         group.task.set("user", user);
@@ -51,9 +53,10 @@ pub fn convert(service: &Fields<'_>, group: &mut Group<'_>) {
             group.config.set(name, true);
         }
     }
-    rights(service, &mut group.config);
+    let mut privileges = Privileges::default();
+    rights(service, &mut group.config, &mut privileges);
     limits(service, &mut group.config);
-    devices(service, &mut group.config);
+    devices(service, &mut group.config, &mut privileges);
     health_check(service, group);
     logging(service, &mut group.task);
 
@@ -67,6 +70,7 @@ pub fn convert(service: &Fields<'_>, group: &mut Group<'_>) {
     } else {
         service.without_effect(&["runtime"], "the node chooses the runtime; `gpus` asks for a GPU");
     }
+    privileges
 }
 
 fn command_line(service: &Fields<'_>, group: &mut Group<'_>) {
@@ -175,9 +179,9 @@ fn node_needs(setting: &str) -> String {
     format!("the node must allow it with `{setting}` in the `config` block of its `plugin \"docker\"`: see `pannier docs containers`")
 }
 
-fn rights(service: &Fields<'_>, config: &mut Block) {
+fn rights<'a>(service: &Fields<'a>, config: &mut Block, privileges: &mut Privileges<'a>) {
     if let Some(field) = service.get("privileged").filter(|field| field.flag() == Some(true)) {
-        field.warn("a privileged container is root on its node", NODE_MUST_ALLOW);
+        privileges.add(field, "a privileged container is root on its node", NODE_MUST_ALLOW);
     }
     for key in ["cap_add", "cap_drop"] {
         let names: Vec<String> =
@@ -188,14 +192,14 @@ fn rights(service: &Fields<'_>, config: &mut Block) {
             allowed.sort();
             allowed.dedup();
             let help = node_needs(&format!("allow_caps = [{}]", allowed.join(", ")));
-            field.warn(format!("containers do not have the capability {name} by default"), help);
+            privileges.add(field, format!("containers do not have the capability {name} by default"), help);
         }
         config.set_at(key, Expression::List(names.iter().map(|name| quoted(name)).collect()), field.place);
     }
     for (key, name) in [("pid", "pid_mode"), ("ipc", "ipc_mode"), ("uts", "uts_mode"), ("cgroup", "cgroupns")] {
         match service.get(key).and_then(|field| Some((field, field.text()?))) {
             Some((field, "host")) if key != "cgroup" => {
-                field.warn(format!("`{key}: host` needs a node that allows privileged containers"), NODE_MUST_ALLOW);
+                privileges.add(field, format!("`{key}: host` needs a node that allows privileged containers"), NODE_MUST_ALLOW);
                 config.set(name, "host");
             }
             Some((field, "none")) if key == "ipc" => field.warn("`ipc: none` has no effect", "`shm_size` limits the container's /dev/shm"),
@@ -204,7 +208,7 @@ fn rights(service: &Fields<'_>, config: &mut Block) {
         }
     }
     if let Some(field) = service.get("security_opt").filter(|field| !field.items().is_empty()) {
-        let options = field.items().iter().filter_map(security_option).map(|option| quoted(&option)).collect();
+        let options = field.items().iter().filter_map(|item| security_option(item, privileges)).map(|option| quoted(&option)).collect();
         config.set_at("security_opt", Expression::List(options), field.place);
     }
     if let Some(field) = service.get("group_add").filter(|field| !field.items().is_empty()) {
@@ -213,9 +217,12 @@ fn rights(service: &Fields<'_>, config: &mut Block) {
 }
 
 /// Converts an item of `security_opt`. As in Docker, the content of a seccomp profile replaces the name of its file.
-fn security_option(item: &Field<'_>) -> Option<String> {
+fn security_option<'a>(item: &Field<'a>, privileges: &mut Privileges<'a>) -> Option<String> {
     let text = item.text()?;
     let option = text.replacen(':', "=", 1);
+    if option == "systempaths=unconfined" {
+        privileges.add(*item, "this option needs a node that allows privileged containers", NODE_MUST_ALLOW);
+    }
     if SECURITY_OPTIONS.iter().any(|known| option == *known || known.ends_with('=') && option.starts_with(known)) {
         return Some(text.to_owned());
     }
@@ -228,7 +235,7 @@ fn security_option(item: &Field<'_>) -> Option<String> {
         item.error(format!("{path} is not a seccomp profile"), "a profile is a JSON object with a `defaultAction`");
         return None;
     };
-    item.warn("a seccomp profile needs `allow_seccomp_profiles`", NODE_MUST_ALLOW);
+    privileges.add(*item, "a seccomp profile needs `allow_seccomp_profiles`", NODE_MUST_ALLOW);
     Some(format!("seccomp={profile}"))
 }
 
@@ -256,7 +263,7 @@ fn limits(service: &Fields<'_>, config: &mut Block) {
     );
 }
 
-fn devices(service: &Fields<'_>, config: &mut Block) {
+fn devices<'a>(service: &Fields<'a>, config: &mut Block, privileges: &mut Privileges<'a>) {
     for item in service.items("devices") {
         let parts: Vec<Option<&str>> = if item.is_map() {
             let fields = item.fields();
@@ -264,11 +271,11 @@ fn devices(service: &Fields<'_>, config: &mut Block) {
         } else {
             item.text().map(device_parts).unwrap_or_default()
         };
-        if !parts.first().copied().flatten().is_some_and(|source| source.starts_with('/')) {
+        let Some(source) = parts.first().copied().flatten().filter(|source| source.starts_with('/')) else {
             item.error("a device must be a path of the node", "`gpus` asks for a GPU");
             continue;
-        }
-        item.warn("the container uses a device of its node", format!("if it is a disk, {}", node_needs("allow_privileged = true")));
+        };
+        privileges.add_device(item, source, format!("if it is a disk, {}", node_needs("allow_privileged = true")));
         let mut block = Block::new("devices").at(item.place);
         for (name, part) in ["host_path", "container_path", "cgroup_permissions"].into_iter().zip(parts) {
             part.into_iter().for_each(|text| block.set(name, text));

@@ -59,7 +59,7 @@ impl Trial<'_> {
         for step in steps.iter_mut() {
             self.add_job(&mut converted, &objects[step.object], step)?;
         }
-        let (Planned { plan, shown }, switches) = self.plan_release(key, converted)?;
+        let (Planned { plan, shown, .. }, switches) = self.plan_release(key, converted)?;
         let project = PlannedProject { kept_services, ..self.summary(key, &plan) };
         self.write_release(key, &plan, &project, steps)?;
         for step in steps.iter_mut() {

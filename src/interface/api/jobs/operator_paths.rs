@@ -1,9 +1,10 @@
-//! Only root and management tokens may give a task `operator_paths`, or change one that has it.
+//! Only root and management tokens may give a task `operator_paths` and `operator_privileges`, or change one that has them.
 
 use crate::{ApiError, PERMISSION_DENIED};
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_jobspec::privileges::{self, Privilege, Use};
-use pannier_model::{ConfigValue, Job, JobKey, Task, TaskGroup};
+use pannier_model::{ConfigValue, Job, JobKey, Task, TaskGroup, Text, site};
+use pannier_state::State;
 
 /// Whoever may replace the binary of the agents is root on their machines.
 const CAPABILITY: Capability = Capability::AgentUpgrade;
@@ -14,9 +15,13 @@ pub fn is_operator(principal: &Principal) -> bool {
 
 pub fn require(principal: &Principal, job: &Job, current: Option<&Job>) -> Result<(), ApiError> {
     if is_operator(principal) {
+        require_fixed_images(job)?;
         return require_fixed_mounts(job);
     }
     let Some(group) = job.changed_operator_group(current) else { return Ok(()) };
+    if group.has_operator_privileges() {
+        return Err(privileges_denial(group, "add or change it"));
+    }
     let message = format!(
         "{PERMISSION_DENIED}: job.group[{}] mounts paths of its node with `operator_paths`, so only root or a management token may add or \
          change it; to let others deploy a Compose project, add `x-pannier: {{binds: volumes}}`, and run `pannier compose stop` and \
@@ -24,6 +29,75 @@ pub fn require(principal: &Principal, job: &Job, current: Option<&Job>) -> Resul
         group.name
     );
     Err(ApiError { message, names_capability: true, ..ApiError::denied(CAPABILITY, Resource::Cluster) })
+}
+
+/// The variables of a privileged group are its environment, its secret files and parts of its command.
+pub fn require_for_variable(principal: &Principal, state: &State, namespace: &Text, path: &str) -> Result<(), ApiError> {
+    if is_operator(principal) {
+        return Ok(());
+    }
+    for job in possible_readers(state, namespace, path) {
+        // A release that fails returns to an earlier version.
+        let may_go_back = state.latest_release(&job.owner()).is_some_and(|release| release.phase.is_open());
+        let versions = state.job_versions(&job.key);
+        let earlier = versions.iter().filter(|_| may_go_back).flat_map(|version| &version.groups);
+        let mut groups = job.groups.iter().chain(earlier);
+        if let Some(group) = groups.find(|group| group.has_operator_privileges() && reads(job, group, path)) {
+            return Err(privileges_denial(group, &format!("write its variable {path}")));
+        }
+    }
+    Ok(())
+}
+
+/// The jobs to which a variable can belong. Their ids may contain slashes.
+fn possible_readers<'a>(state: &'a State, namespace: &Text, path: &str) -> Vec<&'a Job> {
+    let mut jobs: Vec<&Job> = Vec::new();
+    if let Some(rest) = path.strip_prefix("nomad/jobs/") {
+        for id in rest.match_indices('/').map(|(end, _)| &rest[..end]).chain([rest]) {
+            jobs.extend(state.job(&JobKey::new(namespace.clone(), id)).map(|job| &**job));
+        }
+    } else if let Some((_, id)) = site::split_path(path) {
+        let owner = JobKey::new(namespace.clone(), id);
+        for job in state.jobs_of_project(&owner).into_iter().chain(state.job(&owner)) {
+            jobs.push(job);
+        }
+    }
+    jobs
+}
+
+fn reads(job: &Job, group: &TaskGroup, path: &str) -> bool {
+    let own = format!("nomad/jobs/{}/{}", job.key.id, group.name);
+    let is_own = path.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    let name = if site::split_path(path).is_some() { site::OWN_VARIABLE } else { path };
+    let quoted = format!("\"{name}\"");
+    is_own || group.tasks.iter().flat_map(|task| &task.templates).any(|template| template.data.contains(&quoted))
+}
+
+pub fn require_for_count(principal: &Principal, group: &TaskGroup, count: u32) -> Result<(), ApiError> {
+    if group.adds_privileged_instances(count) && !is_operator(principal) {
+        return Err(privileges_denial(group, "add instances"));
+    }
+    Ok(())
+}
+
+fn privileges_denial(group: &TaskGroup, act: &str) -> ApiError {
+    let message = format!(
+        "{PERMISSION_DENIED}: job.group[{}] has privileges on its node by `operator_privileges`, so only root or a management token may \
+         {act}; run the command as root on the node, or see `pannier docs containers`",
+        group.name
+    );
+    ApiError { message, names_capability: true, ..ApiError::denied(CAPABILITY, Resource::Cluster) }
+}
+
+/// Others can push images, and must not choose in that way what a privileged container runs.
+fn require_fixed_images(job: &Job) -> Result<(), ApiError> {
+    let mut tasks = job.groups.iter().flat_map(|group| &group.tasks);
+    let Some(task) = tasks.find(|task| task.has_operator_privileges() && task.follow_image.is_some()) else { return Ok(()) };
+    Err(ApiError::bad_request(format!(
+        "task {:?} has `operator_privileges`, so only root may change its image: remove `follow_image`, or let the node allow the \
+         privileges; see `pannier docs containers`",
+        &*task.name
+    )))
 }
 
 /// Others can write variables and dispatch jobs, and must not choose the paths in that way.
@@ -60,22 +134,27 @@ pub fn require_for_command(principal: &Principal, key: &JobKey) -> Result<(), Ap
         return Ok(());
     }
     let message = format!(
-        "{PERMISSION_DENIED}: the task mounts paths of its node with `operator_paths`, so a command in it needs root, a management \
-         token, or a policy with alloc-node-exec"
+        "{PERMISSION_DENIED}: the task has paths or privileges of its node by `operator_paths`, so a command in it needs root, a \
+         management token, or a policy with alloc-node-exec"
     );
     Err(ApiError { message, names_capability: true, ..ApiError::denied(Capability::AllocNodeExec, Resource::Job(key)) })
 }
 
-/// The privileges that the submitter of a job needs after [`require`]. The paths that root has granted are not among them.
+/// The privileges that the submitter of a job needs after [`require`]. What root has granted is not among them.
 pub fn remaining_uses(job: &Job, current: Option<&Job>) -> Vec<Use> {
     let mut uses = privileges::of_job(job, current);
-    if job.groups.iter().any(TaskGroup::has_operator_paths) {
-        let mut unmarked = job.clone();
-        unmarked.groups.retain(|group| !group.has_operator_paths());
-        let of_unmarked = privileges::of_job(&unmarked, None);
-        uses.retain(|found| found.privilege != Privilege::HostPaths || of_unmarked.contains(found));
-    }
+    remove_granted(&mut uses, job, &Privilege::HostPaths, TaskGroup::has_operator_paths);
+    remove_granted(&mut uses, job, &Privilege::Privileged, TaskGroup::has_operator_privileges);
     uses
+}
+
+fn remove_granted(uses: &mut Vec<Use>, job: &Job, privilege: &Privilege, is_marked: fn(&TaskGroup) -> bool) {
+    if job.groups.iter().any(is_marked) {
+        let mut unmarked = job.clone();
+        unmarked.groups.retain(|group| !is_marked(group));
+        let of_unmarked = privileges::of_job(&unmarked, None);
+        uses.retain(|found| found.privilege != *privilege || of_unmarked.contains(found));
+    }
 }
 
 #[cfg(test)]
@@ -114,6 +193,28 @@ mod tests {
             for principal in [Principal::Root, Principal::Loopback(Loopback::User)] {
                 assert_eq!(require(&principal, &changed, Some(&job("db:1", "local/a"))).is_ok(), is_accepted, "{key} {group}");
             }
+        }
+    }
+
+    #[test]
+    fn others_keep_a_privileged_group_but_add_no_instance() {
+        let with_keys = |keys: &[&str], other_source: &str| {
+            let mut job = job("db:1", other_source);
+            let ConfigValue::Map(config) = &mut job.groups[0].tasks[0].config else { panic!("a map") };
+            config.extend(keys.iter().map(|key| ((*key).to_owned(), ConfigValue::Bool(true))));
+            job
+        };
+        let (user, keys) = (Principal::Loopback(Loopback::StandaloneUser), ["privileged", "operator_privileges"]);
+        let current = with_keys(&keys, "local/a");
+        assert!(require(&user, &current, Some(&job("db:1", "local/a"))).is_err());
+        assert!(require(&user, &with_keys(&keys, "local/b"), Some(&current)).is_ok());
+        assert!(remaining_uses(&current, Some(&current)).is_empty());
+        assert_eq!(remaining_uses(&with_keys(&["privileged"], "local/a"), None).len(), 1);
+        let mut scaled = current.clone();
+        scaled.groups[0].count += 1;
+        assert!(require(&user, &scaled, Some(&current)).is_err());
+        for (path, is_read) in [("nomad/jobs/shop/db", true), ("nomad/jobs/shop/db/t", true), ("nomad/jobs/shop/db2", false)] {
+            assert_eq!(reads(&current, &current.groups[0], path), is_read, "{path}");
         }
     }
 

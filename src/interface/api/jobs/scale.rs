@@ -94,6 +94,11 @@ pub async fn scale(call: Call) -> HandlerResult {
         return Err(ApiError::bad_request(message));
     }
     let key = call.job_key()?;
+    if let Some(count) = count
+        && let Some(current) = call.api.server.store().load().job(&key).and_then(|job| job.group(&group))
+    {
+        super::operator_paths::require_for_count(&call.principal, current, count)?;
+    }
     let scale = ScaleJob {
         key,
         group: group.into(),

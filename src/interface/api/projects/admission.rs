@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::forecast::Forecast;
 use crate::ApiError;
 use crate::call::Call;
 use crate::handles::ServerError;
@@ -33,14 +34,14 @@ pub(super) fn complete(call: &Call, state: &State, SubmittedJob { job, source }:
     Ok(warnings)
 }
 
-/// Checks the jobs that get a new specification. Returns warnings.
+/// Checks the jobs that get a new specification. Returns warnings. Only a dry run has a `forecast`.
 pub(super) fn check(
     call: &Call,
     principal: &Principal,
     state: &State,
     deployed: &Deployed,
     plan: &Plan,
-    is_dry_run: bool,
+    mut forecast: Option<&mut Forecast>,
 ) -> Result<Vec<String>, ApiError> {
     let mut warnings = Vec::new();
     if plan.writes.jobs.is_empty() {
@@ -68,9 +69,9 @@ pub(super) fn check(
             JobAction::Retry | JobAction::Stop => continue,
         };
         // The write of a real run makes the remaining checks.
-        if is_dry_run {
+        if let Some(forecast) = &mut forecast {
             register(&mut result, job)?;
-            warnings.extend(unplaced(call, &trial, job));
+            forecast.add_job(call, &trial, deployed, plan, job);
         }
     }
     Ok(warnings)
@@ -99,19 +100,6 @@ fn line_of(Problem { path, message, help, .. }: &Problem) -> String {
 
 fn require_none(problems: &[String]) -> Result<(), ApiError> {
     if problems.is_empty() { Ok(()) } else { Err(ApiError::bad_request(problems.join("\n"))) }
-}
-
-fn unplaced(call: &Call, state: &State, job: &Job) -> Vec<String> {
-    let mut job = job.clone();
-    job.predict_counts(state.job(&job.key).map(Arc::as_ref));
-    let mut warnings = Vec::new();
-    for (service, metrics) in &call.api.server.plan_job_in(state, &job).failed {
-        let exhausted = metrics.dimension_exhausted.keys().map(|dimension| format!("; exhausted: {dimension}"));
-        let filtered = metrics.constraint_filtered.keys().map(|constraint| format!("; not met: {constraint}"));
-        let quota = metrics.quota.iter().map(|_| "; the quota is used up".to_owned());
-        warnings.push(format!("no node can run the service {service:?} now{}", exhausted.chain(filtered).chain(quota).collect::<String>()));
-    }
-    warnings
 }
 
 fn with_stopped<'a>(state: &State, jobs: impl Iterator<Item = &'a JobKey>) -> Result<State, ApiError> {

@@ -9,8 +9,10 @@
 
 mod admission;
 mod empty_volumes;
+mod forecast;
 mod neighbours;
 mod node_paths;
+mod node_privileges;
 pub(crate) mod ownership;
 mod permissions;
 mod planning;

@@ -25,7 +25,7 @@ pub(super) fn require_node(state: &State, deployed: &Deployed, plan: &Plan) -> R
 
 /// The paths for which the containers of a service need `volumes.enabled`.
 fn paths_without_grant(group: &TaskGroup) -> Vec<&str> {
-    if group.count == 0 || group.has_operator_paths() {
+    if group.count == 0 || group.tasks.iter().any(Task::mounts_operator_paths) {
         return Vec::new();
     }
     let sources = group.tasks.iter().flat_map(Task::node_mounts).map(|(source, _)| source);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::forecast::Forecast;
 use super::permissions::Permissions;
-use super::{admission, empty_volumes, neighbours, node_paths, site_values, text};
+use super::{admission, empty_volumes, neighbours, node_paths, node_privileges, site_values, text};
 use crate::ApiError;
 use crate::call::Call;
 use crate::handles::ServerError;
@@ -17,13 +18,16 @@ use pannier_state::command::IndexFound;
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
 use pannier_wire::project;
-use pannier_wire::types::project::{ReleasePlan, ReleaseRequest};
+use pannier_wire::types::project::{PlanRefusal, ReleasePlan, ReleaseRequest};
+use pannier_wire::types::status::RefusalCode;
 
 pub(crate) struct Planned {
     /// It writes nothing if `shown` has a refusal.
     pub plan: Plan,
     /// It has all refusals, also those that the planner does not know.
     pub shown: ReleasePlan,
+    /// Why the real run would fail although `shown` does not refuse it. Only a dry run has these.
+    pub failures: Vec<PlanRefusal>,
 }
 
 /// Makes all checks of permissions and jobs. The state need not be the cluster's. This may take long, so call it on a blocking thread.
@@ -51,16 +55,21 @@ pub(crate) fn plan(call: &Call, state: &State, key: &JobKey, mut request: Releas
     let mut plan = decide(call, state, &deployed, &submission, &mut warnings);
     permissions.check_plan(&deployed, &plan)?;
     check_variables(&submission, &plan)?;
-    warnings.extend(admission::check(call, &permissions.principal, state, &deployed, &plan, is_dry_run)?);
+    let mut forecast = Forecast::default();
+    warnings.extend(admission::check(call, &permissions.principal, state, &deployed, &plan, is_dry_run.then_some(&mut forecast))?);
+    warnings.extend(forecast.warnings);
     node_paths::require_node(state, &deployed, &plan)?;
     site_values::require(call, &permissions.principal, state, &deployed, &plan, is_dry_run)?;
     warnings.extend(permissions.warnings);
     let mut shown = ReleasePlan { warnings, ..project::plan(&deployed, &submission, &plan) };
     empty_volumes::check(call, state, &deployed, &submission, &plan, &mut shown);
+    shown.refusals.extend(node_privileges::refusals(state, &deployed, &plan));
     if !shown.refusals.is_empty() {
         plan.writes = Writes::default();
     }
-    Ok(Planned { plan, shown })
+    let denials = permissions.denials.into_iter().map(|message| PlanRefusal { code: RefusalCode::Denied, message });
+    let unplaced = forecast.failures.into_iter().map(|message| PlanRefusal { code: RefusalCode::Unplaced, message });
+    Ok(Planned { plan, shown, failures: denials.chain(unplaced).collect() })
 }
 
 /// Runs the planner, with the counts that the autoscaler has set.

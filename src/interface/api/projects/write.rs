@@ -108,8 +108,10 @@ fn ticket(call: &Call) -> u64 {
 async fn write(call: &Arc<Call>, key: &JobKey) -> Result<Submitted, ApiError> {
     let server = &call.api.server;
     for _ in 0..MAX_ATTEMPTS {
-        let (Planned { plan, mut shown }, is_dry_run) = plan_request(Arc::clone(call)).await?;
+        let (Planned { plan, mut shown, failures }, is_dry_run) = plan_request(Arc::clone(call)).await?;
         if is_dry_run {
+            shown.warnings.retain(|warning| failures.iter().all(|failure| failure.message != *warning));
+            shown.refusals.extend(failures);
             return Ok(Submitted { plan: shown, is_dry_run, ..Submitted::default() });
         }
         if let Some(refusal) = shown.refusal() {

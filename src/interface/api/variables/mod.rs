@@ -60,6 +60,7 @@ pub async fn write(call: Call) -> HandlerResult {
     let body: Variable = call.json()?;
     let key = key_of(&call, &body)?;
     call.require(Capability::VariablesWrite, resource(&key))?;
+    crate::jobs::operator_paths::require_for_variable(&call.principal, &call.api.server.store().load(), &key.namespace, &key.path)?;
     namespaces::require(&call.api.server.store().load(), &key.namespace, &format!("variable {:?}", &*key.path))?;
     let has = |name| call.query.written(name).is_some();
     let (acquire, renew, release) = (has("lock-acquire"), has("lock-renew"), has("lock-release"));

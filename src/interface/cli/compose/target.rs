@@ -34,6 +34,10 @@ fn allows_paths(node: &NodeListStub) -> bool {
     has_driver_attribute(node, "driver.docker.volumes.enabled")
 }
 
+fn accepts_privileges(node: &NodeListStub) -> bool {
+    has_driver_attribute(node, operator_paths::PRIVILEGES_ATTRIBUTE)
+}
+
 /// What the project has decided before, and which releases the nodes run. [`Target::nodes`] stays unknown.
 pub async fn recorded(client: &Client, deployed: &DeployedProject) -> anyhow::Result<(Target, Vec<NodeListStub>)> {
     recorded_in(client, deployed, &deployed.models()?).await
@@ -65,6 +69,10 @@ async fn recorded_in(client: &Client, deployed: &DeployedProject, models: &[Job]
         // The node now allows its paths to other tokens, too.
         target.operator_paths.clear();
     }
+    if !nodes.is_empty() && !nodes.iter().any(accepts_privileges) {
+        // The settings of the nodes now decide for all tokens.
+        target.privileged_services.clear();
+    }
     let earlier = VersionRequirements::parse(EARLIER_RELEASES, Dialect::Lenient);
     let is_earlier = |node: &NodeListStub| {
         earlier.as_ref().is_some_and(|earlier| node.pannier_version.is_empty() || earlier.are_met_by(&node.pannier_version))
@@ -90,6 +98,10 @@ pub async fn discover(client: &Client, deployed: &DeployedProject, models: &[Job
             operator_node = name_if_here(client, node).await?;
         }
     }
+    // On a node with settings of its own, a service may already run without the mark.
+    let mut for_containers = nodes.iter().filter(|node| node.drivers.get("docker").is_some_and(|driver| driver.healthy));
+    let grants_privileges = (own.is_some() || operator_node.is_some()) && for_containers.all(accepts_privileges);
+    let target = Target { grants_privileges, ..target };
     let are_all = !nodes.is_empty() && nodes.iter().all(allows_paths);
     let nodes = Nodes { only: only.filter(|node| allows_paths(node)).map(|node| node.name.clone()), own, are_all };
     let must_choose_node = only.is_none() && target.node.is_none();

@@ -439,6 +439,8 @@ words! {
         Ports = "ports",
         AlreadyBack = "already-back",
         DirectoryInUse = "directory-in-use",
+        Denied = "denied",
+        Unplaced = "unplaced",
         Invalid = "invalid",
     }
 }

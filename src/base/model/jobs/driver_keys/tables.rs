@@ -153,6 +153,7 @@ const DOCKER: &[Key] = &[
         "Priority for the kernel's out-of-memory killer, from 0 to 1000. Tasks with a high score are killed first.",
     ),
     key("operator_paths", Bool, "Mount paths of a node that has no `volumes.enabled`. Only for root and management tokens."),
+    key("operator_privileges", Bool, "Use privileges that the node does not allow to other jobs. Only beside `operator_paths`."),
     key("pid_mode", Text, "`host` shows the container all processes of the node."),
     key("pids_limit", Integer, "Maximum number of processes and threads in the container."),
     key("port_map", Map, "Deprecated: ports of the container by label. Use `to` in the group's `port` instead."),

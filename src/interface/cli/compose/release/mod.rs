@@ -189,7 +189,7 @@ pub(crate) async fn follow_release(session: &Session, project: &str, number: u64
 
 /// What a request would do.
 pub async fn dry_run(client: &Client, project: &str, request: ReleaseRequest) -> anyhow::Result<ReleasePlan> {
-    // A dry run only warns of missing rights, so the client would not turn to root's socket by itself.
+    // A dry run answers with a plan even if rights are missing, so the client would not turn to root's socket by itself.
     let root = client.of_root().await;
     let client = root.as_ref().unwrap_or(client);
     Ok(Box::pin(Release::submit(client, project, ReleaseRequest { dry_run: true, ..request })).await?.response.plan)

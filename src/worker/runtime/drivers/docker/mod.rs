@@ -78,7 +78,9 @@ impl DockerDriver {
             return Err(StartError::Permanent(reason.to_owned()));
         }
         let (mut settings, problems) = self.read(&context.config);
-        let rejection = problems.first().map(ToString::to_string).or_else(|| plan::rejection(&settings, &self.options));
+        let has_grant = settings.has_operator_privileges;
+        let rejection =
+            problems.first().map(ToString::to_string).or_else(|| plan::rejection(&settings, &self.options.for_container(has_grant)));
         if let Some(rejection) = rejection {
             return Err(StartError::Permanent(rejection));
         }
@@ -101,7 +103,8 @@ impl DockerDriver {
         let file_images = Box::pin(pull::file_images(store, images.blobs(), &settings, self.options.image_pull_timeout, context)).await?;
         let context = &*with_volume_settings(context, &settings, &file_images).await?;
         // No `await` from here on: a cancelled start leaves no run directory.
-        let node = plan::Node { options: &self.options, store: images.place(), core_mhz: self.core_mhz, apparmor };
+        let options = self.options.for_container(has_grant);
+        let node = plan::Node { options: &options, store: images.place(), core_mhz: self.core_mhz, apparmor };
         let built = plan::build(&settings, &image, &file_images, context, &node).and_then(|plan| {
             let noted =
                 images.note_use(&context.run_dir, name, &image).and_then(|()| images::note_files(&context.run_dir, file_images.values()));
@@ -125,6 +128,18 @@ impl DockerDriver {
         }
         built
     }
+}
+
+/// With these, the servers refuse a release that no node would run.
+fn privilege_attributes(options: &DockerOptions) -> Vec<(&'static str, String)> {
+    let mut attributes = vec![(pannier_model::operator_paths::CAPABILITIES_ATTRIBUTE, options.allow_caps.names().join(","))];
+    if options.allow_seccomp_profiles {
+        attributes.push((pannier_model::operator_paths::SECCOMP_PROFILES_ATTRIBUTE, "true".to_owned()));
+    }
+    if options.operator_privileges {
+        attributes.push((pannier_model::operator_paths::PRIVILEGES_ATTRIBUTE, "true".to_owned()));
+    }
+    attributes
 }
 
 async fn with_volume_settings<'a>(
@@ -159,6 +174,9 @@ impl TaskDriver for DockerDriver {
             let allowed = allowed.into_iter().filter(|(_, is_allowed)| *is_allowed).map(|(name, _)| (name, "true"));
             if self.name == NAME && self.options.volumes.operator_paths && !self.options.volumes.enabled {
                 info.attributes.insert(pannier_model::operator_paths::ATTRIBUTE.into(), "true".into());
+            }
+            if self.name == NAME {
+                info.attributes.extend(privilege_attributes(&self.options).into_iter().map(|(name, value)| (name.into(), value.into())));
             }
             let own: &[_] = if self.name == NAME { &DOCKER_ATTRIBUTES } else { &[("rootless", "false")] };
             let all = own.iter().copied().chain(allowed);

@@ -1,5 +1,6 @@
 //! The operator's settings for containers: `plugin "docker" { config { ... } }` in the agent's configuration.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -12,7 +13,8 @@ use pannier_util::settings;
 use pannier_util::settings::HiddenText;
 
 settings! {
-    /// The settings. The names are Nomad's, except for `allow_seccomp_profiles`, `oci_runtime`, `registry` and `shared_layers_mb`.
+    /// The settings. The names are Nomad's, except for `allow_seccomp_profiles`, `oci_runtime`, `operator_privileges`, `registry` and
+    /// `shared_layers_mb`.
     pub struct DockerOptions {
         /// Whether jobs can use `privileged` and the host's namespaces.
         pub allow_privileged: bool = false;
@@ -28,6 +30,8 @@ settings! {
         pub image_pull_timeout: Duration = Duration::from_secs(300);
         /// OCI runtime, such as `/usr/bin/crun`; by default the agent itself.
         pub oci_runtime: Option<PathBuf> = None, from parse_runtime;
+        /// Whether root's projects get all privileges; off with any `allow_*`.
+        pub operator_privileges: bool = true;
         /// Maximum number of processes, unless the job sets one; 0: no limit.
         pub pids_limit: u64 = 16384;
         /// How long a registry can send nothing before the request is repeated.
@@ -107,6 +111,14 @@ impl Registry {
 }
 
 impl DockerOptions {
+    /// The settings that apply to one container.
+    pub(super) fn for_container(&self, has_operator_privileges: bool) -> Cow<'_, Self> {
+        if !(self.operator_privileges && has_operator_privileges) {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self { allow_privileged: true, allow_caps: Capabilities::ALL, allow_seccomp_profiles: true, ..self.clone() })
+    }
+
     pub fn registries(&self) -> RegistryConfig {
         RegistryConfig {
             registries: self.registry.iter().map(|(host, registry)| (host.clone(), registry.options())).collect(),

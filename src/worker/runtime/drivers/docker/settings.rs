@@ -18,8 +18,8 @@ use pannier_images::{Credentials, Reference};
 use pannier_isolation::Capabilities;
 use pannier_isolation::plan::DevicePlan;
 use pannier_isolation::rlimit::{Resource, RlimitPlan};
-use pannier_model::ConfigValue;
 use pannier_model::pull_policy::PullRule;
+use pannier_model::{ConfigValue, operator_paths};
 use pannier_util::builtin::Adjusted;
 use pannier_util::byte_size::{self, Notation};
 
@@ -51,6 +51,7 @@ pub struct Settings {
     pub keeps_root: bool,
     pub keeps_volumes: bool,
     pub has_operator_paths: bool,
+    pub has_operator_privileges: bool,
     pub has_task_directories: bool,
     pub image_mounts: Vec<ImageMount>,
     pub volume_settings: Vec<VolumeSetting>,
@@ -157,7 +158,8 @@ impl Settings {
             read_only_root: r.boolean("readonly_rootfs"),
             keeps_root: r.boolean("keep_rootfs"),
             keeps_volumes: r.boolean("keep_volumes"),
-            has_operator_paths: r.boolean(pannier_model::operator_paths::KEY),
+            has_operator_paths: r.boolean(operator_paths::KEY),
+            has_operator_privileges: r.boolean(operator_paths::PRIVILEGES_KEY) && config.get(operator_paths::KEY).is_some(),
             has_task_directories: r.text("task_directories").is_none() || r.boolean("task_directories"),
             image_mounts: volume_settings::image_mounts(r),
             volume_settings: volume_settings::read(r),
