@@ -1,16 +1,21 @@
 //! Runs a command inside a task, and relays between the API's messages and the command's streams.
 
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::node_handle::error_of;
 use pannier_api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeError};
 use pannier_node::NodeHandle;
 use pannier_runtime::exec::{self, ExecControl, ExecError, ExecSession, Stream, WindowSize};
+use pannier_runtime::kept_root;
+use pannier_util::builtin::{Adjusted, Builtin};
 
 /// Number of bytes that are read at once.
 const PIECE: usize = 32 << 10;
@@ -28,6 +33,7 @@ const END_OF_INPUT: Bytes = Bytes::from_static(b"\x04");
 pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) -> Result<ExecOutputs, NodeError> {
     let ExecRequest { alloc, task, command, has_terminal } = request;
     let terminal = has_terminal.then(WindowSize::default);
+    let copied = copied_as_root(&command);
     let request = exec::ExecRequest { argv: command, terminal, ..exec::ExecRequest::default() };
     match node.exec(alloc, task, request).await {
         Ok(session) => Ok(stream::unfold(Some(Relay::new(session, inputs)), next).boxed()),
@@ -35,7 +41,53 @@ pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) ->
             let outputs = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
             Ok(stream::iter(outputs.map(Ok)).boxed())
         }
-        Err(error) => Err(error_of(error)),
+        Err(error) => match (&error, copied, node.alloc_dir(alloc)) {
+            (pannier_node::NodeError::TaskNotRunning(task), Some(source), Some(alloc_dir)) => {
+                Ok(send_kept_files(alloc_dir, task.clone(), source, inputs))
+            }
+            _ => Err(error_of(error)),
+        },
+    }
+}
+
+/// The path that the command copies out of a container. The agent cannot apply the permissions of another user than root.
+fn copied_as_root(command: &[String]) -> Option<String> {
+    let adjusted = Adjusted::parse(command).filter(|adjusted| adjusted.user.as_deref() == Some("0:0"))?;
+    let Builtin::Get { source } = Builtin::parse(&adjusted.command)? else { return None };
+    Some(source)
+}
+
+/// Answers [`Builtin::Get`] for a container that has ended.
+fn send_kept_files(alloc_dir: PathBuf, task: String, source: String, inputs: ExecInputs) -> ExecOutputs {
+    let (sender, outputs) = mpsc::channel(4);
+    tokio::task::spawn_blocking(move || {
+        let mut stdout = BufWriter::with_capacity(PIECE, Stdout(sender.clone()));
+        let sent = kept_root::files(&alloc_dir, &task).and_then(|files| files.send(Path::new(&source), &mut stdout));
+        drop(stdout);
+        let (lines, exit_code): (Vec<String>, i32) = match sent {
+            Ok(skipped) => (skipped.iter().map(|path| format!("{path:?} is no ordinary file, and was left out\n")).collect(), 0),
+            Err(error) => (vec![format!("{error}\n")], 1),
+        };
+        let errors = lines.into_iter().map(|line| ExecOutput::Stderr(line.into()));
+        // An error means that the client has disconnected.
+        let _ = errors.chain([ExecOutput::Exited(exit_code)]).try_for_each(|output| sender.blocking_send(output));
+    });
+    let outputs = stream::unfold(outputs, |mut outputs| async move { Some((Ok(outputs.recv().await?), outputs)) });
+    outputs.take_until(inputs.for_each(|_| std::future::ready(()))).boxed()
+}
+
+/// For a thread that may block.
+struct Stdout(mpsc::Sender<ExecOutput>);
+
+impl Write for Stdout {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = &bytes[..bytes.len().min(PIECE)];
+        self.0.blocking_send(ExecOutput::Stdout(Bytes::copy_from_slice(piece))).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(piece.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -47,7 +47,11 @@ fn flags_have_the_effects_of_compose() {
     project.ok(&["up", "-d", "--force-recreate", "-t", "20"]);
     assert_eq!(inside("cat /kept/end /cache/file"), "clean\nold\n");
 
-    assert!(project.fails(&["up", "-d", "-V"]).contains("pannier volume delete"));
-    assert_eq!(inside("cat /cache/file"), "old\n");
+    project.ok(&["up", "-d", "-V"]);
+    assert_eq!(inside("ls /cache; echo new > /cache/file"), "");
+    assert!(project.ok(&["volumes", "-q"]).contains("shop_app-cache\n"));
+    project.ok(&["stop", "-t", "0", "app"]);
+    project.ok(&["cp", "app:/cache/file", &project.path("copy").display().to_string()]);
+    assert_eq!(std::fs::read_to_string(project.path("copy")).unwrap(), "new\n");
     project.ok(&["down", "--rmi", "local"]);
 }

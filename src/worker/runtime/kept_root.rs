@@ -10,12 +10,23 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
+
 use crate::driver::TaskContext;
+use pannier_files::file_stream::Layers;
+use pannier_isolation::plan::{IsolationPlan, MountKind, MountPlan, RootPlan};
 
 /// In the run directory: the files that the container has written.
 pub(crate) const UPPER: &str = "upper";
 /// In the run directory: the path to which they move when the task has ended.
 const DESTINATION: &str = "kept-root";
+
+/// What the last start has put below and on top of the kept files. See [`Layers`].
+#[derive(Serialize, Deserialize)]
+struct Layout {
+    image_layers: Vec<PathBuf>,
+    mounts: Vec<(PathBuf, Option<PathBuf>)>,
+}
 
 /// The directory for the kept files of all tasks of an allocation. It must be removed with the allocation's directory.
 pub fn directory(alloc_dir: &Path) -> PathBuf {
@@ -60,6 +71,39 @@ pub(crate) fn image_record(context: &TaskContext) -> PathBuf {
 pub(crate) fn note_image(context: &TaskContext, digest: &str) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory(&context.alloc_dir))?;
     fs::write(image_record(context), digest)
+}
+
+fn layout_record(alloc_dir: &Path, task: &str) -> PathBuf {
+    directory(alloc_dir).join(format!("{task}@layout"))
+}
+
+pub(crate) fn note_layout(context: &TaskContext, plan: &IsolationPlan) -> io::Result<()> {
+    let RootPlan::Layers { lower, .. } = &plan.root else { return Ok(()) };
+    let source = |mount: &MountPlan| match &mount.kind {
+        MountKind::Bind { source, .. } => fs::canonicalize(source).ok(),
+        // A task may have put a link into this path, so it must not be resolved.
+        MountKind::Plain { source, .. } => Some(source.clone()),
+        MountKind::Tmpfs { .. } | MountKind::Remote(_) => None,
+    };
+    let layout = Layout {
+        image_layers: lower.iter().map(fs::canonicalize).collect::<io::Result<_>>()?,
+        mounts: plan.mounts.iter().map(|mount| (mount.destination.clone(), source(mount))).collect(),
+    };
+    DirBuilder::new().recursive(true).mode(0o700).create(directory(&context.alloc_dir))?;
+    fs::write(layout_record(&context.alloc_dir, &context.task), serde_json::to_vec(&layout)?)
+}
+
+/// The file system of a container that has ended. Blocks.
+pub fn files(alloc_dir: &Path, task: &str) -> io::Result<Layers> {
+    let explained = |error: io::Error| match error.kind() {
+        ErrorKind::NotFound => io::Error::other("the node does not have the files of this ended container; start it, or write to a volume"),
+        _ => error,
+    };
+    let layout: Layout = serde_json::from_slice(&fs::read(layout_record(alloc_dir, task)).map_err(explained)?)?;
+    // The image may have been removed since.
+    let all = std::iter::once(layer(alloc_dir, task)).chain(layout.image_layers);
+    let layers = all.map(fs::canonicalize).collect::<io::Result<_>>().map_err(explained)?;
+    Ok(Layers { layers, mounts: layout.mounts })
 }
 
 /// Whether a previous start has left files.

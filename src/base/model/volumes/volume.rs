@@ -311,6 +311,38 @@ pub fn check_name(name: &str) -> Result<(), String> {
     ))
 }
 
+/// One of the volumes that a Compose mount without a source has had. It is displayed as the volume's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Generation<'a> {
+    /// The name of the volume with the number 1.
+    pub first: &'a str,
+    pub number: u32,
+}
+
+impl<'a> Generation<'a> {
+    const SEPARATOR: &'static str = ".renewed-";
+
+    /// Ignores the index of a replica. A volume that was never renewed has the number 1.
+    pub fn of(name: &'a str) -> Self {
+        let name = name.split_once('[').map_or(name, |(declared, _)| declared);
+        let renewed = name.rsplit_once(Self::SEPARATOR).and_then(|(first, number)| Some(Self { first, number: number.parse().ok()? }));
+        renewed.unwrap_or(Self { first: name, number: 1 })
+    }
+
+    pub fn is_renewal_of(self, earlier: Generation<'_>) -> bool {
+        self.first == earlier.first && self.number > earlier.number
+    }
+}
+
+impl std::fmt::Display for Generation<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.number {
+            1 => formatter.write_str(self.first),
+            number => write!(formatter, "{}{}{number}", self.first, Self::SEPARATOR),
+        }
+    }
+}
+
 /// The attribute of a node that has this plugin. Its value is the plugin's version.
 pub fn plugin_attribute(plugin: &str) -> String {
     format!("plugins.host_volume.{plugin}.version")

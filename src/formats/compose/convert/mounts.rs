@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::volumes::{Declaration, VolumeUse};
-use super::{Context, Group, binds, files};
+use super::{Context, Group, anonymous, binds, files};
 use crate::field::{Field, Fields, size};
 use crate::hcl::{Block, quoted};
 use crate::text::Text;
@@ -16,12 +16,14 @@ const HINTS: [&str; 7] = ["", "rw", "z", "Z", "cached", "delegated", "consistent
 pub struct Mount<'a> {
     pub field: Field<'a>,
     /// The service that has it in its `volumes`.
-    owner: &'a str,
+    pub owner: &'a str,
     pub kind: Kind<'a>,
     /// Empty for an anonymous volume.
     pub source: Text,
     pub target: String,
     pub is_read_only: bool,
+    /// Its target is below that of a bind of its owner.
+    pub is_in_bind: bool,
     propagation: Option<&'a str>,
 }
 
@@ -83,8 +85,17 @@ pub fn read_all<'a>(services: &[Fields<'a>]) -> Vec<Vec<Mount<'a>>> {
         let items = service.items("volumes").into_iter();
         items.filter_map(|item| if item.is_map() { long(item, service.parent.key) } else { short(item, service.parent.key) }).collect()
     };
-    let own: Vec<Vec<Mount<'a>>> = services.iter().map(read).collect();
+    let own: Vec<Vec<Mount<'a>>> = services.iter().map(read).map(mark_inside_binds).collect();
     (0..services.len()).map(|index| with_borrowed(services, &own, index, &mut Vec::new())).collect()
+}
+
+fn mark_inside_binds(mut mounts: Vec<Mount<'_>>) -> Vec<Mount<'_>> {
+    let bound = mounts.iter().filter(|mount| matches!(mount.kind, Kind::Bind { .. }));
+    let targets: Vec<PathBuf> = bound.map(|mount| PathBuf::from(&mount.target)).collect();
+    for mount in &mut mounts {
+        mount.is_in_bind = Path::new(&mount.target).ancestors().skip(1).any(|parent| targets.iter().any(|target| target == parent));
+    }
+    mounts
 }
 
 /// `seen` ends a cycle, which `graph` reports.
@@ -139,6 +150,11 @@ pub fn convert<'a>(context: &Context<'a>, service: &Fields<'a>, mounts: &[Mount<
             volume(context, mount, subpath, copies, group);
         } else {
             binds::convert(context, mount, writable, group);
+        }
+    }
+    if context.options.target.is_of_cluster {
+        for item in service.items("volumes_from") {
+            item.warn("only the mounts in the file are shared, and no `VOLUME` of an image", "list such a directory in `volumes` there");
         }
     }
     for item in service.items("tmpfs") {
@@ -212,7 +228,8 @@ fn short<'a>(field: Field<'a>, owner: &'a str) -> Option<Mount<'a>> {
     let is_bind = source.value.starts_with(['.', '/', '~']);
     let copies = options.split(',').all(|option| option != "nocopy");
     let kind = if is_bind { Kind::Bind { creates: true } } else { Kind::Volume { subpath: None, copies } };
-    let mut mount = Mount { field, owner, kind, source, target: target.to_owned(), is_read_only: false, propagation: None };
+    let mut mount =
+        Mount { field, owner, kind, source, target: target.to_owned(), is_read_only: false, is_in_bind: false, propagation: None };
     for option in options.split(',').filter(|option| !HINTS.contains(option)) {
         match option {
             "ro" => mount.is_read_only = true,
@@ -254,19 +271,25 @@ fn long<'a>(field: Field<'a>, owner: &'a str) -> Option<Mount<'a>> {
         }
         _ => Kind::Bind { creates },
     };
-    Some(Mount { field, owner, kind, source, target: target?.to_owned(), is_read_only, propagation })
+    Some(Mount { field, owner, kind, source, target: target?.to_owned(), is_read_only, is_in_bind: false, propagation })
 }
 
 fn volume<'a>(context: &Context<'a>, mount: &Mount<'a>, subpath: Option<&str>, copies: bool, group: &mut Group<'a>) {
     let key = mount.source.value.as_str();
+    if key.is_empty() && context.options.one_off.as_ref().is_some_and(|one_off| one_off.service == mount.owner) {
+        return anonymous::mount_temporary(mount, copies, group);
+    }
     let origin = if key.is_empty() { format!("{}:{}", mount.owner, mount.target) } else { String::new() };
     let label = if key.is_empty() { slug(&origin) } else { key.to_owned() };
-    let declaration = context.volumes.get(key).cloned().unwrap_or_else(|| {
+    let mut declaration = context.volumes.get(key).cloned().unwrap_or_else(|| {
         if !key.is_empty() {
             mount.field.warn(format!("the volume {key:?} is not declared; it is created"), "add it to `volumes` at the top of the file");
         }
         implied(context, &label)
     });
+    if key.is_empty() {
+        declaration.name = anonymous::name(context, mount, &declaration.name);
+    }
     if let Some(directory) = declaration.directory {
         let path = subpath.map_or_else(|| PathBuf::from(directory), |subpath| Path::new(directory).join(subpath));
         if let Some(device) = declaration.device {

@@ -142,10 +142,14 @@ pub fn empty_volume<'a>(context: &Context<'a>, mount: &Mount<'a>, origin: String
     let declaration = mounts::implied(context, &label(&origin));
     let looks_like_file = Path::new(&origin).extension().is_some_and(|extension| extension != "d");
     // `up` lists what each bind has become.
-    if looks_like_file || context.options.target.nodes.is_none() {
+    let is_new = context.options.target.is_of_cluster && !has_volume(context, &origin);
+    if looks_like_file || is_new || context.options.target.nodes.is_none() {
         let help =
             if looks_like_file { "if it should be a file, create it" } else { "declare a named volume to say so, and to back it up" };
-        let message = format!("{} is missing or empty, so the volume {:?} is mounted in its place", mount.source.value, declaration.name);
+        let message = format!(
+            "{} is missing or empty, so the volume {:?} is mounted in its place, with the image's files",
+            mount.source.value, declaration.name
+        );
         mount.field.warn(message, help);
     }
     binds::note(mount, StorageKind::Volume { name: declaration.name.clone(), is_filled: false }, group);

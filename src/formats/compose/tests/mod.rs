@@ -1,3 +1,4 @@
+mod anonymous;
 mod bad_input;
 mod binds;
 mod confinement;

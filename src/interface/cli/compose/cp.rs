@@ -3,14 +3,18 @@
 use anyhow::bail;
 use clap::Args;
 
+use super::deployed::{DeployedProject, is_on, number};
+use super::service_state::has_ended;
 use super::{ProjectFlags, exec};
 use crate::allocations::channel::RemoteTask;
 use crate::allocations::cp::{download, remote, tree};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use pannier_client::Client;
 use pannier_files::file_stream::{name_of, place};
+use pannier_wire::types::allocation::AllocationListStub;
 
-/// Copy files into the running containers of a service, or out of one
+/// Copy files into the running containers of a service, or out of one, which may have ended
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -50,7 +54,12 @@ impl CpArgs {
         // As in Docker, a relative path begins at the root.
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         let (name, client) = (self.project.bare_name()?, self.connection.open()?.client);
-        for row in exec::running(&client, &name, service, self.index, self.node.as_deref()).await? {
+        let ended = if is_upload { None } else { self.ended_container(&client, &name, service).await? };
+        let containers = match ended {
+            Some(container) => vec![container],
+            None => exec::running(&client, &name, service, self.index, self.node.as_deref()).await?,
+        };
+        for row in containers {
             let task = RemoteTask { client: client.clone(), allocation: row.id, name: row.task_group, user: Some("0:0".to_owned()) };
             if !is_upload {
                 download(&task, &path, place(&self.destination, name_of(&path))).await?;
@@ -59,5 +68,18 @@ impl CpArgs {
             task.put(&path, name_of(&self.source), tree(self.source.clone().into())).await?;
         }
         Ok(Exit::Ok)
+    }
+
+    /// The first of the chosen containers, if all of them have ended.
+    async fn ended_container(&self, client: &Client, name: &str, service: &str) -> anyhow::Result<Option<AllocationListStub>> {
+        let services = [service.to_owned()];
+        let project = DeployedProject::require(client, name, &services).await?;
+        let mut containers = project.existing(client, &services).await?;
+        containers.retain(|container| is_on(container, self.node.as_deref()) && self.index.is_none_or(|index| index == number(container)));
+        let needs_node = project.is_at_sites() && containers.iter().any(|container| container.node_id != containers[0].node_id);
+        if needs_node || !containers.iter().all(has_ended) {
+            return Ok(None);
+        }
+        Ok(containers.into_iter().next())
     }
 }

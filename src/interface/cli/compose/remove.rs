@@ -8,14 +8,16 @@ use super::deployed::DeployedProject;
 use super::interrupts::Interrupts;
 use super::release::{self, Goal};
 use super::service_state::has_ended;
-use super::{containers, replacement};
+use super::{containers, down, replacement};
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
+use crate::progress::short;
 use crate::stdin;
 use pannier_wire::types::project::ReleaseRequest;
+use pannier_wire::types::volume::HostVolume;
 
-/// Remove stopped containers with their own files; volumes are kept
+/// Remove stopped containers with their own files; named volumes are kept
 #[derive(Args)]
 #[command(mut_arg("file", |file| file.short(None)), after_help = "Examples:\n  pannier compose rm\n  pannier compose rm -f -s worker")]
 pub struct RmArgs {
@@ -25,8 +27,8 @@ pub struct RmArgs {
     /// Stop the containers first
     #[arg(short = 's', long)]
     stop: bool,
-    /// The volumes of an image always go with its container; this names the other anonymous ones
-    #[arg(short = 'v', long, hide = true)]
+    /// Also delete the volumes of their mounts without a source; `volume recover` brings one back for a day
+    #[arg(short = 'v', long)]
     volumes: bool,
     #[command(flatten)]
     selection: Selection,
@@ -48,15 +50,24 @@ impl RmArgs {
                 None => bail!("there is no terminal to confirm this: add --force"),
             }
         }
+        let volumes = if self.volumes { Box::pin(self.own_volumes(&session, &project, &services)).await? } else { Vec::new() };
         Box::pin(remove(&session, project, &services, None)).await?;
-        if self.volumes
-            && let (_, Some(file)) = self.selection.project.name(&self.selection.connection).await?
-        {
-            for volume in replacement::anonymous_volumes(&session.client, &file, &services).await? {
-                note(&format!("warning: the volume {} is kept; `pannier volume delete` deletes it", volume.name));
-            }
+        for HostVolume { id, name, .. } in &volumes {
+            session.client.delete_volume_as_replaceable(id).await?;
+            note(&format!("Deleted volume {name}; for a day, `pannier volume recover {}` brings it back", short(id)));
         }
         Ok(Exit::Ok)
+    }
+
+    /// The anonymous volumes that no other service uses.
+    async fn own_volumes(&self, session: &Session, project: &DeployedProject, services: &[String]) -> anyhow::Result<Vec<HostVolume>> {
+        let (_, Some(file)) = self.selection.project.name_and_files(&self.selection.connection, &self.selection.services).await? else {
+            note("warning: -v deletes no volume without the project's file; `-f FILE` before `rm` names it");
+            return Ok(Vec::new());
+        };
+        let mut volumes = replacement::anonymous_volumes(&session.client, &file, services).await?;
+        volumes.retain(|volume| down::users_of(project, down::declared_name(volume)).iter().all(|user| services.contains(user)));
+        Ok(volumes)
     }
 }
 

@@ -1,20 +1,19 @@
-//! Checks `up --timeout` and `up --renew-anon-volumes`.
+//! Checks `up --timeout`, and tells what happens to anonymous volumes.
 //!
-//! Only the release ends containers, after its downloads and migrations, and its rollback needs their volumes. So these flags are refused
-//! where the release would not have their effect.
+//! Only the release ends containers, after its downloads and migrations. So `--timeout` is refused where it would have no effect.
 
 use std::time::Duration;
-
-use anyhow::bail;
 
 use super::deployed::{self, is_running, number};
 use super::prepare::Prepared;
 use super::service_state::task;
+use super::target::unless_denied;
 use super::{down, release};
 use crate::output::note;
 use pannier_client::{Client, VolumeQuery};
 use pannier_compose::Project;
 use pannier_model::event_cause::EventCause;
+use pannier_model::volume::Generation;
 use pannier_wire::types::project::ChangedService;
 use pannier_wire::types::status::ServiceAction;
 use pannier_wire::types::volume::HostVolume;
@@ -23,14 +22,15 @@ use pannier_wire::types::volume::HostVolume;
 pub struct Replacement {
     /// The seconds that each container must get to stop.
     pub timeout: Option<u32>,
-    /// The services that must start with new anonymous volumes.
+    /// The services that get new anonymous volumes.
     pub renewed: Vec<String>,
 }
 
 impl Replacement {
     /// Changes nothing.
     pub async fn check(&self, client: &Client, prepared: &Prepared) -> anyhow::Result<()> {
-        self.require_no_volumes(client, prepared).await?;
+        self.warn_of_image_volumes(prepared);
+        Box::pin(announce_renewals(client, prepared)).await?;
         let Some(seconds) = self.timeout else { return Ok(()) };
         let planned = release::dry_run(client, &prepared.project.name, prepared.release.clone()).await?;
         let services = with_other_grace_period(prepared, &planned.changes, Duration::from_secs(seconds.into()))?.join(" ");
@@ -47,34 +47,51 @@ impl Replacement {
         Ok(())
     }
 
-    async fn require_no_volumes(&self, client: &Client, prepared: &Prepared) -> anyhow::Result<()> {
-        let mut commands = Vec::new();
+    fn warn_of_image_volumes(&self, prepared: &Prepared) {
         for service in &self.renewed {
-            let volumes = anonymous_volumes(client, &prepared.project, std::slice::from_ref(service)).await?;
             let containers = prepared.containers.iter().filter(|container| container.task_group == *service);
             let mut events = containers.filter_map(task).flat_map(|state| &state.events);
-            let has_image_volume = events.any(|event| event.cause() == Some(EventCause::ImageVolumeUnmounted));
-            if has_image_volume || !volumes.is_empty() {
-                commands.push(format!("pannier compose down {service}"));
+            if events.any(|event| event.cause() == Some(EventCause::ImageVolumeUnmounted)) {
+                note(&format!(
+                    "warning: {service} keeps the `VOLUME` of its image, because a rollback needs its data; \
+                     `pannier compose down {service}` drops it"
+                ));
             }
-            commands.extend(volumes.iter().map(|volume| format!("pannier volume delete {}", volume.name)));
         }
-        if !commands.is_empty() {
-            bail!(
-                "-V deletes no volume, because a rollback needs its data. To start with new ones, first run:\n  {}",
-                commands.join("\n  ")
-            );
-        }
-        Ok(())
     }
 }
 
-/// The existing volumes of the mounts without a source.
+/// Names the volumes that the release replaces with new ones.
+async fn announce_renewals(client: &Client, prepared: &Prepared) -> anyhow::Result<()> {
+    let mut renewed = Vec::new();
+    for (service, settings) in &prepared.project.definition.services {
+        let generations = settings.anonymous_volumes.iter().map(|name| Generation::of(name));
+        renewed.extend(generations.filter(|generation| generation.number > 1).map(|generation| (service, generation)));
+    }
+    if renewed.is_empty() {
+        return Ok(());
+    }
+    let volumes = unless_denied(client.list_volumes(&VolumeQuery::default()).await)?;
+    renewed.retain(|(_, new)| volumes.iter().all(|volume| Generation::of(&volume.name) != *new));
+    if renewed.is_empty() {
+        return Ok(());
+    }
+    let changes = release::dry_run(client, &prepared.project.name, prepared.release.clone()).await?.changes;
+    renewed.retain(|(service, _)| changes.iter().any(|change| *change.service == ***service));
+    for (service, new) in renewed {
+        for HostVolume { name, .. } in volumes.iter().filter(|volume| new.is_renewal_of(Generation::of(&volume.name))) {
+            note(&format!("{service} gets the new volume {new}. {name} is kept; `pannier volume delete {name}` deletes it."));
+        }
+    }
+    Ok(())
+}
+
+/// The existing volumes of the mounts without a source, in all generations.
 pub async fn anonymous_volumes(client: &Client, project: &Project, services: &[String]) -> anyhow::Result<Vec<HostVolume>> {
     let mut names: Vec<String> = Vec::new();
     for (service, settings) in &project.definition.services {
         if services.iter().any(|name| **name == **service) {
-            names.extend(settings.anonymous_volumes.iter().map(ToString::to_string));
+            names.extend(settings.anonymous_volumes.iter().map(|name| Generation::of(name).first.to_owned()));
         }
     }
     if names.is_empty() {

@@ -3,6 +3,7 @@
 //! Each entry is one byte for its kind, its permissions, and its path below the root. A link has its target next. A file has its content,
 //! in pieces that end with an empty one. Numbers have four bytes, big-endian, and paths and pieces begin with their length.
 
+mod layers;
 mod receive;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+pub use self::layers::Layers;
 pub use self::receive::{Trust, receive};
 
 const DIRECTORY: u8 = b'd';
@@ -80,17 +82,7 @@ impl<'a> Sender<'a> {
             self.head(LINK, mode, path)?;
             self.piece(target.as_os_str().as_bytes())?;
         } else if found.is_file() && !is_generated(&full, &found) {
-            // A file that keeps growing must not make the stream endless.
-            let mut file = File::open(&full).map_err(failed)?.take(found.len());
-            self.head(FILE, mode, path)?;
-            loop {
-                let mut piece = Vec::new();
-                file.by_ref().take(MAX_PIECE).read_to_end(&mut piece).map_err(failed)?;
-                self.piece(&piece)?;
-                if piece.is_empty() {
-                    break;
-                }
-            }
+            self.file(path, &File::open(&full).map_err(failed)?, &found)?;
         } else {
             self.skipped.push(full);
         }
@@ -106,6 +98,20 @@ impl<'a> Sender<'a> {
         self.head(END, 0, Path::new(""))?;
         self.output.flush()?;
         Ok(self.skipped)
+    }
+
+    fn file(&mut self, path: &Path, file: &File, found: &Metadata) -> io::Result<()> {
+        // A file that keeps growing must not make the stream endless.
+        let mut content = file.take(found.len());
+        self.head(FILE, found.permissions().mode(), path)?;
+        loop {
+            let mut piece = Vec::new();
+            content.by_ref().take(MAX_PIECE).read_to_end(&mut piece).map_err(|error| at(&below(self.root, path), &error))?;
+            self.piece(&piece)?;
+            if piece.is_empty() {
+                return Ok(());
+            }
+        }
     }
 
     fn head(&mut self, kind: u8, mode: u32, path: &Path) -> io::Result<()> {

@@ -22,6 +22,7 @@ use pannier_isolation::plan::{IsolationPlan, LinkPlan, MountPlan, Namespace, Net
 use pannier_model::event_cause::{EventCause, PATHS_DETAIL};
 use pannier_model::event_kind::{DRIVER, IMAGE_VOLUME_MESSAGE};
 use pannier_util::builtin::Builtin;
+use pannier_util::errors::OrLog as _;
 use pannier_util::signal;
 
 /// The directories of its allocation that a container has, and whether they belong to its user.
@@ -145,6 +146,9 @@ pub fn build(
         init: settings.init,
         privileged: settings.privileged,
     };
+    if settings.keeps_root {
+        kept_root::note_layout(context, &isolation).or_log();
+    }
     let ImageConfig { user, work_dir, stop_signal, .. } = &image.config;
     let work_dir = settings.work_dir.clone().unwrap_or_else(|| Path::new("/").join(work_dir));
     let mut env = command::environment(&image.config, &context.env, seen_hostname.as_deref());
