@@ -30,8 +30,24 @@ impl Deployed {
         self.latest().is_some_and(|latest| self.runs(latest, latest.last_jobs()))
     }
 
-    /// The newest release that has worked with earlier files, unless a rollback has left these files.
+    /// The release that a rollback restores: the one before a last change by `compose env set`, or else one with earlier files.
     pub fn previous(&self) -> Option<&Arc<ProjectRelease>> {
+        self.last_change_of_values().map(|(_, before)| before).or_else(|| self.with_earlier_files())
+    }
+
+    /// The release of `compose env set` if it is the last change, and the one before it if that has worked with the same files.
+    pub(crate) fn last_change_of_values(&self) -> Option<(&Arc<ProjectRelease>, &Arc<ProjectRelease>)> {
+        let base_of = |release: &ProjectRelease| self.release(release.base.release.filter(|number| *number < release.number)?);
+        let mut last = self.latest().filter(|latest| latest.rollback.is_none() && self.is_released())?;
+        while matches!(last.cause, ReleaseCause::Scale | ReleaseCause::Start) {
+            last = base_of(last)?;
+        }
+        let before = base_of(last).filter(|before| before.origin == last.origin && self.has_served(before))?;
+        matches!(last.cause, ReleaseCause::Values(_)).then_some((last, before))
+    }
+
+    /// The newest release that has worked with earlier files, unless a rollback has left these files.
+    fn with_earlier_files(&self) -> Option<&Arc<ProjectRelease>> {
         self.newest_earlier(|release| self.is_proved(release)).or_else(|| self.newest_earlier(|_| true))
     }
 
@@ -89,7 +105,7 @@ impl Deployed {
     /// The releases to delete when `next` is added.
     pub(crate) fn outdated_releases(&self, next: &ProjectRelease) -> Vec<Arc<ProjectRelease>> {
         let bases = next.fallback.iter().chain([&next.base]).filter_map(|base| base.release);
-        let needed: Vec<u64> = bases.chain(self.previous().map(|previous| previous.number)).collect();
+        let needed: Vec<u64> = bases.chain(self.with_earlier_files().map(|previous| previous.number)).collect();
         let old = self.releases.iter().rev().skip(KEPT_RELEASES - 1);
         old.filter(|release| !needed.contains(&release.number)).cloned().collect()
     }

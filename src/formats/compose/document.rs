@@ -23,6 +23,7 @@ const OVERRIDE_FILES: [&str; 4] =
     ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
 /// The longest chain of `extends` or `include`.
 const MAX_CHAIN: usize = 20;
+const DEFAULT_ENV_FILE: &str = ".env";
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const STANDARD_INPUT: &str = "<stdin>";
 
@@ -30,6 +31,8 @@ pub struct Document {
     pub name: String,
     pub scope: Scope,
     pub root: Node,
+    /// `.env`, or the files that replace it. They need not exist.
+    pub env_files: Vec<PathBuf>,
     pub profiles: BTreeSet<String>,
     /// The relative names and the texts of the Compose files. Included and extended ones come last.
     pub texts: Vec<(String, String)>,
@@ -51,6 +54,7 @@ pub fn is_compose_file(text: &str) -> bool {
 struct Files {
     name: String,
     directory: PathBuf,
+    env_files: Vec<PathBuf>,
     variables: Variables,
     trees: Vec<(PathBuf, Node)>,
 }
@@ -70,9 +74,8 @@ pub fn read_without_interpolation(options: &Options, sources: &Sources) -> Optio
 
 fn read_with(options: &Options, mut loader: Loader<'_>) -> Option<Document> {
     let sources = loader.sources;
-    let stored = &options.target.variables.0;
-    let stored: Variables = stored.iter().map(|(name, value)| (name.clone(), Text::marked(value, name, true))).collect();
-    let Files { name, directory, variables: given, trees } = find(options, &loader, &stored)?;
+    let stored = interpolation::secrets(&options.target.variables.0);
+    let Files { name, directory, env_files, variables: given, trees } = find(options, &loader, &stored)?;
     for (name, _) in stored.iter().filter(|(name, text)| given.get(*name).is_some_and(|own| own.value != text.value)) {
         report_override(name, options, sources);
     }
@@ -93,7 +96,7 @@ fn read_with(options: &Options, mut loader: Loader<'_>) -> Option<Document> {
     let mut seen = BTreeSet::new();
     let distinct = loader.texts.take().into_iter().filter(|(path, _)| seen.insert(path.clone()));
     let texts = distinct.map(|(path, text)| (name_of(&path), text)).collect();
-    Some(Document { name, scope, root, profiles, texts })
+    Some(Document { name, scope, root, env_files, profiles, texts })
 }
 
 /// Names the variables of `.env` for which a preview has no value of its own.
@@ -113,23 +116,40 @@ fn report_override(name: &str, options: &Options, sources: &Sources) {
     let has_named_files =
         !options.env_files.is_empty() || options.environment.get("COMPOSE_ENV_FILES").is_some_and(|list| !list.is_empty());
     let is_intended = has_named_files || options.environment.contains_key(name);
-    let is_release = !options.skips_binds && !options.keeps_variables && options.one_off.is_none();
-    if is_release && !is_intended {
+    if is_release(options) && !is_intended {
         let message = format!("{name} of `.env` differs from the value that the cluster keeps");
         let help = "remove it from `.env`, or from the cluster with `pannier compose env unset`; \
             `pannier compose up --env-file .env` deploys the file's value once";
         sources.error(Place::default(), message, help);
     } else {
         let message = format!("{name} of `.env` or the shell replaces the other value that the cluster keeps");
-        sources.warn(Place::default(), message, "remove it there to use the cluster's");
+        sources.warn(Place::default(), message, "remove it there to use the cluster's; the shell does not change what `env_file` gives");
     }
+}
+
+/// Names the stored values that the converted services have not used. The values of previews are for all branches.
+pub fn report_unused(options: &Options, sources: &Sources) {
+    let is_whole = options.services.is_empty() && !sources.has_errors();
+    if !is_release(options) || !is_whole || options.preview.is_some() {
+        return;
+    }
+    let names: Vec<&str> = options.target.variables.0.keys().map(String::as_str).filter(|name| !sources.is_used(name)).collect();
+    if !names.is_empty() {
+        let message = format!("no active service gets the stored value of {}", names.join(", "));
+        let help = "write `${NAME}` or `env_file: .env` in a service, or remove the value with `pannier compose env unset`";
+        sources.warn(Place::default(), message, help);
+    }
+}
+
+fn is_release(options: &Options) -> bool {
+    !options.skips_binds && !options.keeps_variables && options.one_off.is_none()
 }
 
 /// `.env` may refer to the `stored` variables.
 fn find(options: &Options, loader: &Loader<'_>, stored: &Variables) -> Option<Files> {
     let sources = loader.sources;
     let absolute = |path: &Path| join(&options.working_directory, path);
-    let shell: Variables = options.environment.iter().map(|(name, value)| (name.clone(), Text::marked(value, name, true))).collect();
+    let shell = interpolation::secrets(&options.environment);
     let mut env_files: Vec<PathBuf> = options.env_files.iter().map(|path| absolute(path)).collect();
     if let Some(list) = options.environment.get("COMPOSE_ENV_FILES").filter(|list| env_files.is_empty() && !list.is_empty()) {
         env_files.extend(list.split(',').map(|path| absolute(Path::new(path))));
@@ -167,7 +187,10 @@ fn find(options: &Options, loader: &Loader<'_>, stored: &Variables) -> Option<Fi
         .collect();
     let trees: Vec<Node> = trees.into_iter().collect::<Option<_>>()?;
     let name = project_name(options, &trees, &variables, &directory, sources)?;
-    Some(Files { name, directory, variables, trees: paths.into_iter().zip(trees).collect() })
+    if env_files.is_empty() {
+        env_files.push(directory.join(DEFAULT_ENV_FILE));
+    }
+    Some(Files { name, directory, env_files, variables, trees: paths.into_iter().zip(trees).collect() })
 }
 
 fn default_files(start: &Path, sources: &Sources) -> Option<Vec<PathBuf>> {
@@ -194,7 +217,7 @@ fn default_files(start: &Path, sources: &Sources) -> Option<Vec<PathBuf>> {
 /// `outer` wins over the files. Without files, `.env` of the directory is read if it exists.
 fn with_env_files(outer: &Variables, files: &[PathBuf], directory: &Path, stored: &Variables, sources: &Sources) -> Variables {
     let mut variables = stored.clone();
-    let default = directory.join(".env");
+    let default = directory.join(DEFAULT_ENV_FILE);
     let mut contents: Vec<_> = files.iter().map(|path| (path, sources.read(path, Place::default()))).collect();
     if files.is_empty() && (default.is_file() || sources.is_omitted(&default)) {
         contents.push((&default, sources.read_inside(&default, Place::default())));

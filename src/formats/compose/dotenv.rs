@@ -4,15 +4,37 @@ use std::path::Path;
 
 use pannier_util::text_file;
 
-use crate::interpolation::{Interpolation, Variables};
-use crate::sources::{Place, Scope, Sources};
+use crate::interpolation::{self, Interpolation, Variables};
+use crate::sources::{Place, Scope, Sources, join};
 use crate::text::Text;
+use crate::{Diagnostic, Options, Problems, ProjectVariables};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Format {
     Compose,
     /// Values are taken as they are, with quotes and dollar signs.
     Raw,
+}
+
+impl ProjectVariables {
+    /// The entries of an env file that differ from these values, and its warnings. A reference in it may mean the shell or these values.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or has a malformed line.
+    pub fn changes_in(&self, file: &Path, options: &Options) -> Result<(Self, Vec<Diagnostic>), Problems> {
+        let sources = Sources::new(&options.working_directory, options.confinement.clone());
+        let path = join(&options.working_directory, file);
+        let mut entries = interpolation::secrets(&self.0);
+        if let Some(bytes) = sources.read(&path, Place::default()) {
+            read(&path, &bytes, Format::Compose, &interpolation::secrets(&options.environment), &mut entries, &sources);
+        }
+        if sources.has_errors() {
+            return Err(sources.into_problems());
+        }
+        let values = entries.into_iter().map(|(name, text)| (name, text.value));
+        let changes = values.filter(|(name, value)| self.0.get(name) != Some(value)).collect();
+        Ok((Self(changes), sources.into_problems()))
+    }
 }
 
 /// Adds the entries of a file to `read`. A reference in it means a variable of `outer`, or else an earlier entry.
@@ -38,7 +60,10 @@ pub fn read(path: &Path, bytes: &[u8], format: Format, outer: &Variables, read: 
                 sources.error(place, "this line does not begin with the name of a variable", "write `NAME=value`, or `#` before a comment");
                 None
             }
-            None => outer.get(name).map(|text| text.value.clone()),
+            None => {
+                sources.note_use(name);
+                outer.get(name).map(|text| text.value.clone())
+            }
             Some(written) if format == Format::Raw => Some(written.to_owned()),
             Some(written) => {
                 let start = line.len() - written.trim_start().len();

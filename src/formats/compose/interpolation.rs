@@ -12,6 +12,11 @@ const MARK_BYTES: usize = 100;
 
 pub type Variables = BTreeMap<String, Text>;
 
+/// Variables whose values stay out of the job.
+pub fn secrets(values: &BTreeMap<String, String>) -> Variables {
+    values.iter().map(|(name, value)| (name.clone(), Text::marked(value, name, true))).collect()
+}
+
 /// Interpolates all values of a tree. Keys stay as they are.
 pub fn tree(node: &mut Node, variables: &Variables, sources: &Sources) {
     match &mut node.value {
@@ -60,8 +65,13 @@ impl Interpolation<'_> {
         Some(result)
     }
 
+    fn value(&self, name: &str) -> Option<&Text> {
+        self.sources.note_use(name);
+        (self.lookup)(name)
+    }
+
     fn variable(&self, name: &str) -> Text {
-        (self.lookup)(name).cloned().unwrap_or_else(|| {
+        self.value(name).cloned().unwrap_or_else(|| {
             self.sources.report_unset(self.place, name);
             Text::marked("", name, false)
         })
@@ -70,7 +80,7 @@ impl Interpolation<'_> {
     fn braced(&self, inner: &str, depth: usize) -> Option<Text> {
         let (name, rest) = inner.split_at(name_length(inner));
         let (operation, needs_value) = rest.strip_prefix(':').map_or((rest, false), |operation| (operation, true));
-        let value = (self.lookup)(name).filter(|value| !needs_value || !value.value.is_empty());
+        let value = self.value(name).filter(|value| !needs_value || !value.value.is_empty());
         match (operation.split_at_checked(1), value) {
             _ if name.is_empty() => self.malformed(),
             _ if rest.is_empty() => Some(self.variable(name)),

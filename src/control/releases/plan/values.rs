@@ -1,7 +1,9 @@
 //! Gives new values of `compose env` to the services that use them.
 
+use std::collections::BTreeSet;
+
 use super::{Draft, Note};
-use crate::{Container, Deployed};
+use crate::{Change, Container, Deployed, RollbackTarget};
 use pannier_model::Text;
 use pannier_model::project::{is_distinctive, value_item, values_path};
 use pannier_model::project_release::ReleaseCause;
@@ -13,6 +15,14 @@ impl Draft<'_> {
         let mut items = self.deployed.variables.get(&path).map(|variable| variable.items.clone()).unwrap_or_default();
         items.extend(values.clone());
         self.set_variable(&path, &items);
+    }
+
+    /// The names of the values that a rollback takes back. It does so only if it undoes exactly the last change, and that has set them.
+    /// So no rollback of files brings back a replaced secret.
+    pub(super) fn undone_values(&self) -> Option<BTreeSet<Text>> {
+        let Change::Rollback { target, .. } = self.submission.change else { return None };
+        let (change, before) = self.deployed.last_change_of_values()?;
+        [RollbackTarget::Previous, RollbackTarget::Release(before.number)].contains(&target).then(|| change.set_values.clone())
     }
 
     /// Either all services get the values now, or none.

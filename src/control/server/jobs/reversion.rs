@@ -136,7 +136,12 @@ fn changed_values(stored: &Items, running: &Items, of_project: &Items) -> Items 
             running.get(name).or_else(|| of_project.get(name))
         } else {
             // The value has moved from a file into the cluster.
-            running.get(&value_item(name)).filter(|_| !running.contains_key(name) && !stored.contains_key(&value_item(name)))
+            let item = value_item(name);
+            let moved = match running.get(name) {
+                Some(own) => of_project.get(&item).filter(|kept| *kept == own),
+                None => running.get(&item),
+            };
+            moved.filter(|_| !stored.contains_key(&item))
         };
         changed.extend(value.filter(|value| *value != old).map(|value| (name.clone(), value.clone())));
     }

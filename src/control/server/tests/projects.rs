@@ -3,7 +3,7 @@
 use super::*;
 use pannier_model::project::{PROJECT_KEY, values_path};
 use pannier_model::variable::Items;
-use pannier_releases::{Change, Files, Submission, SubmittedJob};
+use pannier_releases::{Change, Files, RollbackTarget, Submission, SubmittedJob};
 use pannier_state::requests::RevertJob;
 
 const PATH: &str = "nomad/jobs/shop/web";
@@ -64,6 +64,26 @@ async fn a_revert_keeps_the_values_of_the_project_and_its_files_are_no_change_af
     }
     assert_eq!(revert(server, 0).await, items(&[("KEY", "fresh")]));
     assert_eq!(server.variable_items("default", &values_path("shop")).unwrap().unwrap().1, items(&[("KEY", "fresh")]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_takes_values_back_only_if_they_are_the_last_change() {
+    let lone = start().await;
+    let server = &lone.server;
+    let set = |value: &str| Change::Values(items(&[("KEY", value)]));
+    let rollback = || Change::Rollback { target: RollbackTarget::Previous, repeats_steps: false };
+    let held = |path: &str| server.variable_items("default", path).unwrap().unwrap().1;
+    for mode in ["one", "two"] {
+        release(server, files(&[("MODE", mode), ("KEY", "leaked")])).await;
+    }
+    for value in ["leaked", "fresh", "wrong"] {
+        release(server, set(value)).await;
+    }
+    for mode in ["two", "one"] {
+        release(server, rollback()).await;
+        assert_eq!(held(PATH), items(&[("MODE", mode), ("KEY", "fresh")]));
+        assert_eq!(held(&values_path("shop")), items(&[("KEY", "fresh")]));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -324,7 +324,7 @@ fn content(
             (bytes, has_secret)
         }
         (None, Some(variable), None) => {
-            let value = context.sources.scope(variable.place).variables.get(variable.text()?).map(|text| text.value.clone());
+            let value = context.sources.variable(variable.place, variable.text()?).map(|text| text.value);
             if value.is_none() {
                 variable.error(format!("the variable {} needs a value", variable.text()?), "set it in `.env` or in the shell");
             }

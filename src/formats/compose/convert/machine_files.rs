@@ -55,6 +55,7 @@ pub fn bind(context: &Context<'_>, file: Field<'_>, path: PathBuf, target: &str,
 
 /// Converts a bind of `/etc/localtime` or `/etc/timezone`. A copy has the same effect, and works on every node and with every token.
 pub fn time_zone(context: &Context<'_>, mount: &Mount<'_>, group: &mut Group<'_>) {
+    context.sources.note_use("TZ");
     let chosen = context.document.scope.variables.get("TZ").map(|zone| zone.value.clone());
     let sees_machine = context.sources.sees_machine();
     let takes_machine_zone = sees_machine && !group.is_earlier && (context.home.is_this_machine || chosen.is_none());

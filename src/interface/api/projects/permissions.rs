@@ -110,6 +110,9 @@ impl<'a> Permissions<'a> {
                 privileges::require(&self.principal, self.state, job)?;
             }
         }
+        if !plan.writes.restored_values.is_empty() {
+            self.check(Capability::VariablesWrite, Resource::Variable { namespace, path: &values_path(&deployed.key.id) })?;
+        }
         for variable in &plan.writes.variables {
             self.check(Capability::VariablesWrite, Resource::Variable { namespace, path: &variable.path })?;
         }

@@ -1,6 +1,8 @@
-//! `compose env`: the variables for interpolation that the cluster keeps for a project.
+//! `compose env`: the variables that the cluster keeps for a project.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
+use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
@@ -10,6 +12,7 @@ use super::variables::StoredVariables;
 use super::{ProjectFlags, deploy_request, variables};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
+use crate::jobs::jobspec_input::report;
 use crate::output::{note, print, show};
 use crate::table::Table;
 use pannier_client::{Client, VariableChanged};
@@ -18,6 +21,7 @@ use pannier_wire::types::project::ReleaseRequest;
 
 type Items = BTreeMap<String, String>;
 
+const NAME_RULE: &str = "a name has letters, digits and `_`, and does not begin with COMPOSE_";
 const NEXT_UP: &str = "`pannier compose up -d` or the next sync of its source";
 
 #[derive(Subcommand)]
@@ -39,13 +43,15 @@ struct Location {
 /// Store variables, and update the services that use them
 #[derive(Args)]
 #[command(after_help = "\
-The file refers to them as ${NAME}. The shell and --env-file win over them. If an updated service fails, the old values are restored.
+They count as lines of .env: the file refers to them as ${NAME}, and a service with `env_file: .env` gets all of them.
+If an updated service fails, the old values are restored. So they are by a `compose rollback` directly afterwards.
 
 Examples:
+  pannier compose env set @.env
   pannier compose env set DB_PASSWORD=@password.txt
   openssl rand -hex 32 | pannier compose env set -p shop SESSION_KEY=-")]
 pub struct SetArgs {
-    /// The value may be @FILE, or - for standard input; its last line break is dropped
+    /// The value may be @FILE, or - for standard input; its last line break is dropped. @FILE without a name stores a whole env file
     #[arg(value_name = "NAME=VALUE", required = true)]
     pairs: Vec<String>,
     /// Update no service
@@ -143,12 +149,33 @@ impl EnvCommand {
 }
 
 impl SetArgs {
-    async fn values(&self) -> anyhow::Result<Items> {
+    /// The entries of an env file that the cluster does not have yet.
+    fn values_of_file(&self, file: &str, stored: &Items) -> anyhow::Result<Items> {
+        let options = self.location.project.options(&[])?;
+        let changes = ProjectVariables(stored.clone()).changes_in(Path::new(file), &options);
+        let (ProjectVariables(mut values), warnings) = changes.map_err(|problems| report(file, &problems))?;
+        for warning in warnings {
+            note(&warning.render(std::io::stderr().is_terminal()));
+        }
+        for name in values.keys().filter(|name| !ProjectVariables::is_name(name)) {
+            note(&format!("warning: {name} is not stored, so keep it in {file}; {NAME_RULE}"));
+        }
+        values.retain(|name, _| ProjectVariables::is_name(name));
+        Ok(values)
+    }
+
+    async fn values(&self, stored: &Items) -> anyhow::Result<Items> {
         let mut values = Items::new();
         for pair in &self.pairs {
+            if let Some(file) = pair.strip_prefix('@') {
+                // An earlier argument may have changed a value that the file repeats or refers to.
+                let known: Items = stored.clone().into_iter().chain(values.clone()).collect();
+                values.extend(self.values_of_file(file, &known)?);
+                continue;
+            }
             // The argument may be a secret, so no error quotes it.
             let Some((name, value)) = pair.split_once('=').filter(|(name, _)| ProjectVariables::is_name(name)) else {
-                bail!("write NAME=VALUE; a name has letters, digits and `_`, and does not begin with COMPOSE_");
+                bail!("write NAME=VALUE, or @FILE for a whole env file; {NAME_RULE}");
             };
             let text = crate::variables::value_of(name, value).await?;
             let is_file = value == "-" || value.starts_with('@');
@@ -159,8 +186,14 @@ impl SetArgs {
     }
 
     async fn run(self) -> anyhow::Result<()> {
-        let (values, stored) = (self.values().await?, Stored::find(&self.location).await?);
+        let known = Stored::find(&self.location).await?.items;
+        let values = self.values(&known).await?;
+        // Others may have stored values while standard input was read.
+        let stored = Stored::find(&self.location).await?;
         let (client, name) = (&stored.session.client, stored.project.name.clone());
+        if values.is_empty() {
+            return Ok(print(&format!("There is no new value for the project {name:?}."))?);
+        }
         if stored.may_miss_schedules().await {
             note(&format!("warning: this token cannot see services with a schedule. If one uses these values, it needs {NEXT_UP}."));
         }
@@ -171,6 +204,9 @@ impl SetArgs {
             let own = Variable { path: stored.path.clone(), items: stored.items.clone().into_iter().chain(values).collect() };
             StoredVariables::default().store(client, &[own]).await?;
         } else {
+            for name in values.keys().filter(|name| stored.users(name).is_empty()) {
+                note(&format!("No service has {name} yet: {NEXT_UP} applies it."));
+            }
             let request = ReleaseRequest { values: Some(values), ..ReleaseRequest::default() };
             let response = Box::pin(deploy_request(&stored.session, &name, request, true)).await?;
             if response.release.is_some_and(|release| release.waiting) {

@@ -41,14 +41,15 @@ pub struct HistoryArgs {
 /// Go back to an earlier release of the whole project
 #[derive(Args)]
 #[command(after_help = "\
-The services and schedules get the settings, images and secrets of that release. Data stays, and so do the values of `compose env`.
+The services and schedules get the settings, images and secrets of that release. Data stays.
+The values of `compose env` go back only if setting them was the last change, and the rollback undoes just that.
 
 Examples:
   pannier compose rollback
   pannier compose rollback --dry-run 3
   pannier compose -p shop rollback 3")]
 pub struct RollbackArgs {
-    /// A release of `compose history` [default: the last one with earlier files that has worked]
+    /// A release of `compose history` [default: the one before a last `env set`, or else the last one with earlier files that has worked]
     #[arg(value_name = "NUMBER")]
     number: Option<u64>,
     /// Show what would change, and change nothing

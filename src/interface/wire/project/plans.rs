@@ -44,6 +44,7 @@ impl From<&Note> for PlanNote {
             Note::Retry => NoteCode::Retry,
             Note::StaysStopped(_) => NoteCode::StaysStopped,
             Note::ValueInFiles(_) => NoteCode::ValueInFiles,
+            Note::ValuesGoBack(_) => NoteCode::ValuesGoBack,
             Note::StepUndone(_) => NoteCode::StepUndone,
             Note::Waits(_) => NoteCode::Waits,
         };
