@@ -106,6 +106,7 @@ pub use jobs::run;
 pub use jobs::run_archive;
 pub use jobs::run_text;
 pub use jobs::secret_references;
+pub use jobs::shared_data;
 pub use jobs::task;
 pub use jobs::version_tag;
 pub use jobs::workflow;
@@ -139,6 +140,7 @@ pub use scheduling::node_revert;
 pub use scheduling::plan;
 pub use scheduling::rebalance;
 pub use scheduling::restart;
+pub use scheduling::sparing;
 #[cfg(any(test, feature = "testing"))]
 pub use scheduling::stage_examples;
 pub use scheduling::stage_verdict;

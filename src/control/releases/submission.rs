@@ -39,7 +39,7 @@ pub enum Change {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RollbackTarget {
-    /// The last release with earlier files that has worked.
+    /// See [`Deployed::previous`].
     Previous,
     Release(u64),
     /// This version of the main job, with the other jobs as they were then.
@@ -55,7 +55,7 @@ pub struct Files {
     pub variables: BTreeMap<Text, Items>,
     /// New values of `compose env`, with which the files were converted.
     pub values: Items,
-    /// The services whose profiles are not chosen. They stay as they are.
+    /// The services of the files that are not selected, such as by their profiles. They stay as they are.
     pub inactive: BTreeSet<Text>,
     /// Only these services, and those that they depend on. Empty: all.
     pub named: BTreeSet<Text>,
@@ -129,6 +129,16 @@ impl Submission {
 }
 
 impl Files {
+    /// Whether somebody has asked for all of the selection to run, as with `up`.
+    pub fn is_explicit(&self) -> bool {
+        !self.keeps_stopped && !self.keeps_failed && !self.only_adds && !self.only_creates
+    }
+
+    /// Whether a deployed service of this name is an orphan.
+    pub fn lacks(&self, service: &Text) -> bool {
+        !self.inactive.contains(service) && self.jobs.iter().all(|submitted| submitted.job.group(service).is_none())
+    }
+
     /// The services that must run afterwards.
     pub fn selected(&self) -> BTreeSet<Text> {
         let groups = || self.jobs.iter().flat_map(|submitted| &submitted.job.groups);

@@ -72,8 +72,11 @@ pub struct Options {
     pub env_files: Vec<PathBuf>,
     /// `--profile`.
     pub profiles: Vec<String>,
-    /// Services that the command names. They are active whatever their profiles say.
+    /// Services that the command names. They are active whatever their profiles say. The project then has only them, and those
+    /// that they depend on.
     pub services: Vec<String>,
+    /// The command is about containers that exist, so it needs the names of all active services, and none of their problems.
+    pub only_lists: bool,
     /// The variables of the shell.
     pub environment: BTreeMap<String, String>,
     /// It replaces the name of the directory as the name of a project that has none.
@@ -87,6 +90,8 @@ pub struct Options {
     pub skips_validation: bool,
     /// The command deploys no value of a variable, so `.env` may differ from the cluster.
     pub keeps_variables: bool,
+    /// `up -V`: the services whose mounts without a source get new volumes.
+    pub renewed_services: Vec<String>,
     /// `--scale`: the numbers of containers, by service.
     pub scales: BTreeMap<String, u32>,
     /// A service without `restart` is not restarted after a crash, because the command waits for its end.
@@ -139,7 +144,9 @@ fn load_and<T>(
     let project = document::read(options, &sources).map(|mut document| {
         options.one_off.iter().for_each(|one_off| one_off.apply(&mut document.root, &sources));
         options.preview.iter().for_each(|preview| preview.apply(&mut document.root, &sources));
-        let project = convert::project(&document, options, &sources);
+        let convert = || convert::project(&document, options, &sources);
+        let project = if options.only_lists { sources.silently(convert) } else { convert() };
+        document::report_unused(options, &sources);
         (describe(&document, &project, &sources), project)
     });
     let files = sources.read_paths();

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use pannier_config::Diagnostic;
 use pannier_jobspec::Parsed;
+use pannier_model::network::PortRange;
 use pannier_model::project_release::Definition;
 
 use crate::hcl::Block;
@@ -20,9 +21,9 @@ pub struct Project {
     /// Absolute.
     pub directory: PathBuf,
     pub defaults: crate::Defaults,
-    /// The active services, in the order of the files.
+    /// The selected services, in the order of the files.
     pub services: Vec<Service>,
-    /// The names of those whose profiles are not chosen.
+    /// The names of the others: their profiles are not chosen, or the command names other services.
     pub inactive_services: Vec<String>,
     pub profiles: Vec<String>,
     pub volumes: Vec<Volume>,
@@ -198,6 +199,8 @@ pub struct Port {
     pub address: Option<IpAddr>,
     /// `None` if the node chooses it.
     pub published: Option<u16>,
+    /// The node chooses it among these.
+    pub range: Option<PortRange>,
     pub target: u16,
     pub is_udp: bool,
     /// It is published for both protocols, and `is_udp` is false.

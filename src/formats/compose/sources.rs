@@ -14,7 +14,7 @@ pub use pannier_util::confined::join;
 
 use crate::Confinement;
 use crate::interpolation::Variables;
-use crate::text::{is_secret_name, spelled_password};
+use crate::text::{Text, is_secret_name, spelled_password};
 
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 /// The limit for all that anchors, variables, `extends` and `include` produce.
@@ -59,7 +59,9 @@ pub struct Sources {
     errors: RefCell<BTreeSet<(Place, String, String)>>,
     warnings: RefCell<BTreeSet<(Place, String, String)>>,
     unset_variables: RefCell<BTreeSet<String>>,
+    used_variables: RefCell<BTreeSet<String>>,
     spent: Cell<usize>,
+    is_silent: Cell<bool>,
 }
 
 impl Sources {
@@ -74,7 +76,9 @@ impl Sources {
             errors: RefCell::default(),
             warnings: RefCell::default(),
             unset_variables: RefCell::default(),
+            used_variables: RefCell::default(),
             spent: Cell::new(0),
+            is_silent: Cell::new(false),
         }
     }
 
@@ -92,6 +96,20 @@ impl Sources {
 
     pub fn scope(&self, place: Place) -> Scope {
         self.files.borrow()[place.file].scope.clone()
+    }
+
+    /// The value of a variable that is named at `place` without a `$`.
+    pub fn variable(&self, place: Place, name: &str) -> Option<Text> {
+        self.note_use(name);
+        self.scope(place).variables.get(name).cloned()
+    }
+
+    pub fn note_use(&self, variable: &str) {
+        self.used_variables.borrow_mut().insert(variable.to_owned());
+    }
+
+    pub fn is_used(&self, variable: &str) -> bool {
+        self.used_variables.borrow().contains(variable)
     }
 
     pub fn set_scope(&self, place: Place, scope: Scope) {
@@ -195,7 +213,9 @@ impl Sources {
         let before = self.spent.get();
         if before <= MAX_EXPANDED_BYTES && before + bytes > MAX_EXPANDED_BYTES {
             let message = format!("the project expands to more than {}", human_size(MAX_EXPANDED_BYTES as u64));
-            self.error(place, message, "look for variables, anchors or files that repeat each other many times");
+            // It also ends the conversion of the selected services, so it is never dropped.
+            let help = "look for variables, anchors or files that repeat each other many times".to_owned();
+            self.errors.borrow_mut().insert((place, message, help));
         }
         self.spent.set(before.saturating_add(bytes));
         (self.spent.get() <= MAX_EXPANDED_BYTES).then_some(())
@@ -209,7 +229,18 @@ impl Sources {
         self.report(Severity::Warning, place, message.into(), help.into());
     }
 
+    /// Drops the problems that `work` finds.
+    pub fn silently<T>(&self, work: impl FnOnce() -> T) -> T {
+        let was_silent = self.is_silent.replace(true);
+        let result = work();
+        self.is_silent.set(was_silent);
+        result
+    }
+
     pub fn report(&self, severity: Severity, place: Place, message: String, help: String) {
+        if self.is_silent.get() {
+            return;
+        }
         let mut problems = if severity == Severity::Error { &self.errors } else { &self.warnings }.borrow_mut();
         if problems.len() < Report::MAX_PROBLEMS {
             problems.insert((place, message, help));
@@ -218,7 +249,7 @@ impl Sources {
 
     /// Reports each name once. Without a machine it is an error: `.env` is rarely committed, and nobody sees a warning in time.
     pub fn report_unset(&self, place: Place, name: &str) {
-        if !self.unset_variables.borrow_mut().insert(name.to_owned()) {
+        if self.is_silent.get() || !self.unset_variables.borrow_mut().insert(name.to_owned()) {
             return;
         }
         if self.sees_machine() {

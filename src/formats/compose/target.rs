@@ -30,14 +30,24 @@ pub struct Target {
     pub must_choose_node: bool,
     /// Those of `paths` that root has granted on such a node.
     pub operator_paths: BTreeSet<PathBuf>,
+    /// Root runs the command on a node, and all nodes give privileges only to root.
+    pub grants_privileges: bool,
+    /// The services to which root has granted them.
+    pub privileged_services: BTreeSet<String>,
     /// A bind that has a volume keeps it.
     pub volumes: BTreeSet<String>,
+    /// The volumes that the project's jobs name.
+    pub requested_volumes: BTreeSet<String>,
+    /// Those of the jobs that are not stopped.
+    pub used_volumes: BTreeSet<String>,
     /// The paths of the node that the project mounts.
     pub paths: BTreeSet<PathBuf>,
     /// The sources of mounts, by service and path in the container.
     pub mounts: BTreeMap<(String, String), PathBuf>,
     /// The services that run in the form of releases before 0.12. They keep it, so that they are not restarted.
     pub earlier_services: BTreeSet<String>,
+    /// The services that start again after a reboot, but not after a crash. They keep that while their file has no `restart`.
+    pub returning_services: BTreeSet<String>,
     /// The services that run on any node.
     pub spread_services: BTreeSet<String>,
     /// Some agents run such a release, so all services get that form.
@@ -134,7 +144,7 @@ impl Target {
         for task in job.groups.iter().flat_map(|group| &group.tasks) {
             self.node = self.node.take().or_else(|| task.meta.get(NODE_KEY).map(ToString::to_string));
             self.directory = self.directory.take().or_else(|| task.meta.get(DIRECTORY_KEY).map(|path| PathBuf::from(&**path)));
-            if task.has_operator_paths() {
+            if task.mounts_operator_paths() {
                 // Others than root may have written the record of another task.
                 self.node = task.meta.get(NODE_KEY).map(ToString::to_string).or(self.node.take());
                 self.operator_paths.extend(task.node_mounts().into_iter().map(|(path, _)| PathBuf::from(path)));
@@ -142,6 +152,7 @@ impl Target {
             self.paths.extend(task.node_mounts().into_iter().map(|(path, _)| PathBuf::from(path)));
         }
         for group in &job.groups {
+            self.privileged_services.extend(group.has_operator_privileges().then(|| group.name.to_string()));
             for (source, target) in group.tasks.iter().flat_map(mounts_of) {
                 self.mounts.insert((group.name.to_string(), target.to_owned()), PathBuf::from(source));
             }
@@ -151,9 +162,14 @@ impl Target {
         }
         let requests = job.groups.iter().flat_map(|group| group.volumes.values());
         self.volumes.extend(requests.map(|request| format!("{}{}", request.source, if request.per_alloc { "[0]" } else { "" })));
+        let sources = || job.groups.iter().flat_map(|group| group.volumes.values()).map(|request| request.source.to_string());
+        self.requested_volumes.extend(sources());
         if job.stop {
             return;
         }
+        self.used_volumes.extend(sources());
+        let returns = |group: &&TaskGroup| group.restart.attempts == 0 && !group.runs_at_most_once();
+        self.returning_services.extend(job.groups.iter().filter(returns).map(|group| group.name.to_string()));
         self.spread_services.extend(job.groups.iter().filter(|group| group.any_node).map(|group| group.name.to_string()));
         let is_earlier = |group: &&TaskGroup| group.tasks.iter().all(|task: &Task| task.config.get("task_directories").is_none());
         self.earlier_services.extend(job.groups.iter().filter(is_earlier).map(|group| group.name.to_string()));

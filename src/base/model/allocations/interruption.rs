@@ -1,4 +1,4 @@
-//! Work that is not repeated after a reboot or a move has interrupted it: a Compose service with `restart: "no"`.
+//! Work that is not repeated after a reboot or a move has interrupted it: a Compose service that does not restart.
 
 use crate::event_cause::EXIT_MESSAGE_DETAIL;
 use crate::task_event::EventBody;

@@ -187,7 +187,8 @@ impl Job {
 
     /// The entries of `meta` whose change replaces instances.
     pub fn instance_meta(&self) -> impl Iterator<Item = (&Text, &Text)> {
-        self.meta.iter().filter(|(key, _)| ![SHARE_KEY, crate::project::DEFAULTS_KEY].contains(&&***key))
+        let about_the_job = [SHARE_KEY, crate::project::DEFAULTS_KEY, crate::shared_data::SHARED_KEY, crate::shared_data::UNSHARED_KEY];
+        self.meta.iter().filter(move |(key, _)| !about_the_job.contains(&&***key))
     }
 }
 

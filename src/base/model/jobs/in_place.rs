@@ -10,9 +10,9 @@ fn mounted(group: &TaskGroup) -> impl Iterator<Item = (&Text, VolumeRequest)> {
     group.volumes.iter().map(|(label, request)| (label, VolumeRequest { backup: None, standby: None, ..request.clone() }))
 }
 
-/// Like the rest of the restart policy, the wish to give up changes in place.
+/// These keys belong to the restart policy, which changes in place.
 fn instance_meta(group: &TaskGroup) -> impl Iterator<Item = (&Text, &Text)> {
-    group.meta.iter().filter(|(key, _)| &***key != TaskGroup::GIVES_UP_KEY)
+    group.meta.iter().filter(|(key, _)| ![TaskGroup::GIVES_UP_KEY, crate::interruption::AT_MOST_ONCE_KEY].contains(&&***key))
 }
 
 /// Whether an instance of the old specification could continue under the new one.

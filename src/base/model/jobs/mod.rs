@@ -33,6 +33,7 @@ pub mod run;
 pub mod run_archive;
 pub mod run_text;
 pub mod secret_references;
+pub mod shared_data;
 pub mod task;
 pub mod version_tag;
 pub mod workflow;

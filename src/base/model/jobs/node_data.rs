@@ -46,6 +46,11 @@ impl TaskGroup {
         taken.any(|(source, _)| !earlier.group(&self.name).is_some_and(|before| before.uses_data(source)))
     }
 
+    /// The names of the volumes and shares, and the paths of the node, to which it may write.
+    pub fn written_data(&self) -> impl Iterator<Item = &str> {
+        self.data().filter(|(_, writes)| *writes).map(|(Source::Volume(name) | Source::Mount(name), _)| name)
+    }
+
     fn uses_data(&self, source: Source<'_>) -> bool {
         self.data().any(|(own, _)| own == source)
     }

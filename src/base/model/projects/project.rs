@@ -9,7 +9,7 @@ pub const PROJECT_KEY: &str = "compose_project";
 /// The key in a group's `meta` with the `container_name` of its service.
 pub const CONTAINER_NAME_KEY: &str = "compose_container_name";
 
-/// The key in a step's `meta` with a digest of its bound files. It is missing where the conversion cannot see the files.
+/// The key in the `meta` of a step that 0.17 has deployed. The step keeps it, because its removal would repeat the step.
 pub const INPUTS_KEY: &str = "compose_inputs";
 
 /// A container has failed when it has crashed this often in a row.

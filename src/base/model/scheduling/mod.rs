@@ -10,6 +10,7 @@ pub mod node_revert;
 pub mod plan;
 pub mod rebalance;
 pub mod restart;
+pub mod sparing;
 #[cfg(any(test, feature = "testing"))]
 pub mod stage_examples;
 pub mod stage_verdict;

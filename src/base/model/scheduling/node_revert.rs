@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::actor::ActorKind;
-use crate::event_cause::EventCause;
 use crate::in_place::runs_alike;
-use crate::{AllocId, Allocation, Job, JobType, Node, NodeId, StopReason, Task, TaskGroup, Text};
+use crate::sparing::{Run, spared_groups};
+use crate::{AllocId, Allocation, Job, JobType, Node, NodeId, StopReason, TaskGroup, Text};
 
 /// The stored form of [`NodeReason::Abandoned`].
 pub const ABANDONED: &str = NodeReason::Abandoned.code();
@@ -80,7 +80,8 @@ impl Job {
 }
 
 impl TaskGroup {
-    /// Whether it may change data that the `old` group has used. An old image finds nothing changed in a volume that it did not have.
+    /// Whether it may change data that the `old` group has used.
+    #[deprecated = "`sparing::spared_groups` also knows which data is shared"]
     pub fn writes_data_of(&self, old: &TaskGroup) -> bool {
         let is_old = |source: &Text| old.volumes.values().any(|request| request.source == *source);
         self.volumes.values().any(|request| request.writes() && is_old(&request.source))
@@ -202,26 +203,20 @@ impl<'a> NodeHistory<'a> {
     }
 
     fn versions_of_groups(&self, restored: &Arc<Job>, failures: &BTreeSet<AllocId>) -> BTreeMap<Text, Arc<Job>> {
-        let mut groups = BTreeMap::new();
-        let mut spared: Vec<(&Text, &Arc<Job>)> = Vec::new();
-        for old in restored.groups.iter().filter(|group| is_lasting(group)) {
-            let keeper = self.allocations.iter().rfind(|(allocation, version)| {
-                // After an update in place, the image is not the cause of the failure.
-                let is_at_fault = allocation.is_reverted() || (failures.contains(&allocation.id) && !is_updated_in_place(allocation));
-                !is_at_fault && version.version > restored.version && may_have_upgraded_data(allocation, version, restored, old)
-            });
-            match keeper {
-                Some((allocation, version)) => spared.push((&allocation.group, *version)),
-                None => _ = groups.insert(old.name.clone(), Arc::clone(restored)),
+        let newer = self.allocations.iter().rev().filter(|(allocation, version)| {
+            // After an update in place, the image is not the cause of the failure.
+            let is_at_fault = allocation.is_reverted() || (failures.contains(&allocation.id) && !is_updated_in_place(allocation));
+            !is_at_fault && version.version > restored.version
+        });
+        let runs: Vec<Run<'_>> = newer.filter_map(|(allocation, version)| Run::of(allocation, version)).collect();
+        let lasting = restored.groups.iter().filter(|group| is_lasting(group));
+        let mut groups: BTreeMap<Text, Arc<Job>> = lasting.map(|group| (group.name.clone(), Arc::clone(restored))).collect();
+        for kept in spared_groups(restored, &runs).into_iter().filter(|kept| is_lasting(kept.group)) {
+            if let Some(old) = kept.replaces {
+                groups.remove(&old.name);
             }
-        }
-        // A spared group would fail without the new groups that it needs.
-        while let Some((name, version)) = spared.pop() {
-            let Some(group) = version.group(name).filter(|group| is_lasting(group)) else { continue };
-            if groups.insert(name.clone(), Arc::clone(version)).is_none() {
-                let added = group.depends_on.iter().filter(|needed| needed.job.is_none() && restored.group(&needed.group).is_none());
-                spared.extend(added.map(|needed| (&needed.group, version)));
-            }
+            let version = self.versions.iter().find(|version| version.version == kept.job.version);
+            groups.extend(version.map(|version| (kept.group.name.clone(), Arc::clone(version))));
         }
         groups
     }
@@ -293,22 +288,9 @@ fn proves(allocation: &Allocation, own: &Job, version: &Job) -> bool {
     has_worked && version.runs_group_like(own, &allocation.group)
 }
 
-/// Whether the allocation has started another image on the data of the group `old`, whose name it may not have.
+#[deprecated = "`sparing::spared_groups` has the whole rule"]
 pub fn may_have_upgraded_data(allocation: &Allocation, own: &Job, earlier: &Job, old: &TaskGroup) -> bool {
-    let Some(new) = own.group(&allocation.group).filter(|group| is_lasting(group)) else { return false };
-    let is_successor = new.name == old.name || (earlier.group(&new.name).is_none() && new.takes_data_of(earlier, &old.name));
-    let has_other_digest = allocation.endpoints.digests.iter().any(|(task, digest)| {
-        let recorded = old.task(task).and_then(|task| earlier.recorded_digest(&old.name, task));
-        recorded.is_some_and(|recorded| recorded != digest)
-    });
-    let has_other_image = has_other_digest || !new.tasks.iter().map(Task::image).eq(old.tasks.iter().map(Task::image));
-    let has_data = new.writes_data_of(old) || has_image_volume(allocation);
-    is_successor && has_started(allocation) && has_other_image && has_data
-}
-
-fn has_image_volume(allocation: &Allocation) -> bool {
-    let mut events = allocation.task_states.values().flat_map(|task| &task.events);
-    events.any(|event| EventCause::of(event) == Some(EventCause::ImageVolumeUnmounted))
+    Run::of(allocation, own).is_some_and(|run| run.may_have_upgraded_data(earlier, old))
 }
 
 #[cfg(test)]

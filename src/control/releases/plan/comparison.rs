@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Draft;
+use super::{Draft, Note};
 use crate::deployed::with_dependencies;
 use crate::{Change, Container, DeployedJob, JobAction, Reversion, SubmittedJob, Writes, edit, is_cancelled_at_sites};
 use pannier_model::in_place::runs_alike;
 use pannier_model::project_release::{Definition, Role, ServiceChange};
+use pannier_model::volume::AccessMode;
 use pannier_model::{DeploymentStatus, Job, JobType, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
 
@@ -28,8 +29,12 @@ impl Draft<'_> {
             job.keep_variable_marks(current);
             let is_replaced = |group: &TaskGroup| current.group(&group.name).is_some_and(|old| !runs_alike(current, old, job, group));
             let idle = job.groups.iter().filter(|group| deployed.is_down(&group.name) && is_replaced(group));
-            let idle: BTreeSet<Text> = idle.map(|group| group.name.clone()).collect();
-            job.groups.iter_mut().filter(|group| idle.contains(&group.name)).for_each(edit::stop_first);
+            let mut stopping: BTreeSet<Text> = idle.map(|group| group.name.clone()).collect();
+            for group in job.groups.iter().filter(|group| !current.stop && canary_lacks_volume(current, group)) {
+                stopping.insert(group.name.clone());
+                self.notes.push(Note::StopsFirst(group.name.clone()));
+            }
+            job.groups.iter_mut().filter(|group| stopping.contains(&group.name)).for_each(edit::stop_first);
             // A source must not take that edit of an earlier release for drift.
             if matches!(&self.submission.change, Change::Files(files) if files.keeps_failed) {
                 let mut edited = job.clone();
@@ -100,7 +105,8 @@ impl Draft<'_> {
                 job.groups.iter().any(|group| (repeats_steps && group.run_once) || job.has_other_digests(&current.job, group))
             };
             if same.is_none_or(differs) {
-                let reversion = Reversion { job: job.clone(), spared: BTreeSet::new(), keeps_values: true, repeats_steps };
+                let reversion =
+                    Reversion { job: job.clone(), spared: BTreeSet::new(), keeps_values: self.undone_values().is_none(), repeats_steps };
                 return Some(JobAction::Revert(Box::new(reversion)));
             }
         }
@@ -213,6 +219,14 @@ impl Draft<'_> {
         }
         runs.map(|(run, started_at)| (run.index, (run, started_at))).collect()
     }
+}
+
+/// Whether a canary would write to a volume of which the old container is the only allowed writer, as when the volume becomes shared.
+fn canary_lacks_volume(current: &Job, group: &TaskGroup) -> bool {
+    let old_requests = current.group(&group.name).into_iter().flat_map(|old| old.volumes.values());
+    let mut exclusive = old_requests.filter(|request| request.writes() && request.access() == AccessMode::SingleWriter);
+    group.update.as_ref().is_some_and(|update| update.canary > 0)
+        && exclusive.any(|request| group.written_data().any(|source| *source == *request.source))
 }
 
 /// A further service that restarts with one of the `renewed` ones.

@@ -1,12 +1,12 @@
 //! Merges converted files with what runs: the applied services come from the files, and the others stay as the cluster has them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ended::waits_for_user;
 use super::{Draft, Note, Refusal};
-use crate::{Container, Deployed, Files, Recreation, SubmittedJob, edit};
+use crate::{Change, Container, Deployed, Files, Recreation, SubmittedJob, edit};
 use pannier_model::event_cause::EventCause;
-use pannier_model::project_release::ReleaseCause;
+use pannier_model::project_release::{ReleaseCause, ServiceChange};
 use pannier_model::{Job, TaskGroup, Text};
 
 /// What happens to each service.
@@ -58,13 +58,8 @@ impl Draft<'_> {
         let mut orphans = BTreeSet::new();
         for old in deployed.running().map(|running| &*running.job) {
             for group in old.groups.iter().filter(|group| !applied.contains(&group.name)) {
-                if files.inactive.contains(&group.name) || groups(files).any(|(_, written)| written.name == group.name) {
+                if !files.lacks(&group.name) {
                     kept.insert(group.name.clone());
-                    continue;
-                }
-                let mut candidates = groups(files).filter(|(_, new)| applied.contains(&new.name));
-                if let Some(note) = candidates.find_map(|new| succession(deployed, (old, group), new)) {
-                    self.notes.push(note);
                 } else if !files.removes_orphans {
                     orphans.insert((group.name.clone(), old.periodic.is_some()));
                     kept.insert(group.name.clone());
@@ -97,13 +92,25 @@ impl Draft<'_> {
             if (has_lost_data || current.undone_steps.contains(&step.name)) && !files.keeps_failed {
                 self.notes.push(Note::StepUndone(step.name.clone()));
                 forced.insert(step.name.clone());
-            } else if files.named.contains(&step.name) && current.succeeded_steps.contains(&step.name) && !files.only_adds {
+            } else if current.job.stop || (current.succeeded_steps.contains(&step.name) && repeats(files, step)) {
                 forced.insert(step.name.clone());
             }
         }
         forced.retain(|name| applied.contains(name));
         forced.extend(self.retried.iter().filter(|name| has_crashed(deployed, name)).cloned());
         forced
+    }
+
+    /// Docker would run these steps again.
+    pub(super) fn note_finished_steps(&mut self, changes: &BTreeMap<Text, ServiceChange>) {
+        let Change::Files(files) = &self.submission.change else { return };
+        if !files.is_explicit() {
+            return;
+        }
+        let has_succeeded = |name: &Text| self.deployed.running().any(|running| running.succeeded_steps.contains(name));
+        let finished: BTreeSet<Text> =
+            files.selected().into_iter().filter(|name| has_succeeded(name) && !changes.contains_key(name)).collect();
+        self.notes.extend(finished.into_iter().map(Note::StepFinished));
     }
 
     fn merged_job(&self, merge: &Merge<'_>, id: &str) -> Option<SubmittedJob> {
@@ -115,7 +122,12 @@ impl Draft<'_> {
             groups.extend(merge.group(group, old.and_then(|old| old.group(&group.name))));
         }
         let is_missing = |former: &&TaskGroup| merge.kept.contains(&former.name) && new.is_none_or(|new| new.group(&former.name).is_none());
+        let written_count = groups.len();
         groups.extend(old.into_iter().flat_map(|job| &job.groups).filter(is_missing).cloned());
+        if let Some(old) = old.filter(|_| groups.len() > written_count) {
+            // Another order would be another version, which repeats the steps.
+            groups.sort_by_key(|group| old.groups.iter().position(|former| former.name == group.name).unwrap_or(usize::MAX));
+        }
         for group in &mut groups {
             // No service waits for one that this release does not start.
             let is_selected = merge.selected.contains(&group.name);
@@ -194,42 +206,17 @@ pub(super) fn has_crashed(deployed: &Deployed, service: &str) -> bool {
     !deployed.is_step(service) && deployed.containers(service).any(Container::has_failed)
 }
 
-/// Whether the `VOLUME` of an image was dropped by `down`, or lost with its node since the last migration. It may have held a database.
+/// Whether a finished step runs again although nothing has changed. The cluster cannot tell whether the files of a bind have changed.
+fn repeats(files: &Files, step: &TaskGroup) -> bool {
+    let has_bind = step.tasks.iter().any(|task| !task.node_mounts().is_empty());
+    files.is_explicit() && (has_bind || files.named.contains(&step.name))
+}
+
+/// Whether the `VOLUME` of an image was lost with its node since the last migration. It may have held a database.
 fn has_lost_image_volume(deployed: &Deployed) -> bool {
     let Some(main) = deployed.job(&deployed.key.id) else { return false };
-    if main.job.stop {
-        return main.containers.iter().any(|container| container.has_cause(EventCause::ImageVolumeUnmounted));
-    }
     let steps = main.containers.iter().filter(|container| deployed.is_step(&container.service));
     let migrated_at = steps.map(|step| step.created_at).max();
     let mut causes = main.containers.iter().flat_map(|container| &container.causes);
     causes.any(|(cause, time)| *cause == EventCause::ImageVolumeLost && Some(*time) > migrated_at)
-}
-
-/// Tells if a service of the files is an orphan under a new name. The two must not run together.
-fn succession(deployed: &Deployed, (old_job, orphan): (&Job, &TaskGroup), (job, group): (&Job, &TaskGroup)) -> Option<Note> {
-    let old = orphan.name.clone();
-    let new = group.name.clone();
-    match (&old_job.periodic, &job.periodic) {
-        (None, None) => takes_over(group, old_job, orphan).then_some(Note::TakenOver { old, new }),
-        // A service with a schedule only borrows the volumes of others.
-        (Some(old_schedule), Some(schedule)) => {
-            let [old_command, command] = [orphan, group]
-                .map(|group| group.tasks.first().map(|task| ["image", "entrypoint", "command", "args"].map(|key| task.config.get(key))));
-            let is_same = old_schedule.specs == schedule.specs && old_schedule.time_zone == schedule.time_zone && old_command == command;
-            (is_same && deployed.service(&new).is_none()).then_some(Note::ScheduleTakenOver { old, new })
-        }
-        _ => None,
-    }
-}
-
-/// Whether `group` takes the data, a fixed port, a name or a host from `orphan`.
-pub(crate) fn takes_over(group: &TaskGroup, old: &Job, orphan: &TaskGroup) -> bool {
-    let hosts = |group: &TaskGroup| group.ingresses().flat_map(|routed| routed.ingress.hosts.clone()).collect::<BTreeSet<_>>();
-    let shares = |group: &TaskGroup| {
-        !super::guards::fixed_ports(group).is_disjoint(&super::guards::fixed_ports(orphan))
-            || !hosts(group).is_disjoint(&hosts(orphan))
-            || group.aliases().any(|alias| orphan.aliases().any(|other| other == alias))
-    };
-    group.takes_data_of(old, &orphan.name) || (shares(group) && !old.group(&group.name).is_some_and(shares))
 }

@@ -7,6 +7,7 @@ use super::{Draft, Refusal};
 use crate::data_moves::{DataDestination, data_moves, mounts};
 use crate::{Change, DeployedJob, SubmittedJob};
 use pannier_model::project::Defaults;
+use pannier_model::volume::Generation;
 use pannier_model::{Job, TaskGroup, Text};
 
 /// A fixed port that one service gives up and another one takes.
@@ -62,7 +63,8 @@ fn other_volumes(old: &Job, new: &Job) -> Vec<Refusal> {
     let mut refusals = Vec::new();
     for (former, group) in old.groups.iter().filter_map(|former| Some((former, new.group(&former.name)?))) {
         for (path, old) in mounts(former).filter(|(_, request)| request.writes()) {
-            if let Some((_, new)) = mounts(group).find(|(other, new)| *other == path && new.source != old.source) {
+            let is_other = |source: &str| *source != *old.source && !Generation::of(source).is_renewal_of(Generation::of(&old.source));
+            if let Some((_, new)) = mounts(group).find(|(other, new)| *other == path && is_other(&new.source)) {
                 let service = group.name.clone();
                 refusals.push(Refusal::OtherVolume { service, path: path.clone(), old: old.source.clone(), new: new.source.clone() });
             }

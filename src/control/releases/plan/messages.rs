@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::PortMove;
 use crate::RunningStep;
 use pannier_model::Text;
+use pannier_model::network::PortRange;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
@@ -21,6 +22,11 @@ pub enum Refusal {
     UnknownService(Text),
     #[error("the service {0:?} depends on {1:?}, which has ended and does not restart; `pannier compose start {1}` runs it again")]
     EndedDependency(Text, Text),
+    #[error(
+        "the service {service:?} takes the data, a port or a name of {orphan:?}, which is deployed but not in the files. If it replaces \
+         that service, run `pannier compose up --remove-orphans`, or set `RemoveOrphans` in the request."
+    )]
+    OrphanInTheWay { orphan: Text, service: Text },
     #[error("the job {0:?} cannot be a part of this project, or is given twice")]
     ForeignJob(Text),
     #[error("the variable {0} belongs to no service of this project")]
@@ -46,6 +52,8 @@ pub enum Refusal {
     NotOnlyAdditions(Text),
     #[error("the replicas of {service:?} cannot all publish the port {port}; leave it out, and give the service `hosts` in `x-pannier`")]
     SharedPort { service: Text, port: u16 },
+    #[error("the range {range} has too few ports for {replicas} replicas of {service:?} on one node; widen it, or run fewer replicas")]
+    ShortRange { service: Text, range: PortRange, replicas: u32 },
     #[error(
         "with several replicas, the first one of {service:?} would start without its data. To keep it, run `pannier volume export \
          {volume} FILE.tar`, `pannier volume import '{volume}[0]' FILE.tar` and `pannier compose up --scale`"
@@ -69,10 +77,6 @@ pub enum Refusal {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Note {
-    #[error("The service {old:?} is removed, because {new:?} takes its data, port or name.")]
-    TakenOver { old: Text, new: Text },
-    #[error("The service {old:?} is removed, because {new:?} has its schedule and command.")]
-    ScheduleTakenOver { old: Text, new: Text },
     /// Each service with whether it has a schedule.
     #[error("warning: the project also has {}, which the file does not name; `--remove-orphans` removes them", orphans(.0))]
     Orphans(BTreeSet<(Text, bool)>),
@@ -82,15 +86,31 @@ pub enum Note {
     StaysStopped(Text),
     #[error("The value of {0} is also in a file or a setting of the project, which only its files can change.")]
     ValueInFiles(Text),
+    #[error("warning: this undoes `compose env set` of {}. A rollback to a release with earlier files keeps the new values.", names(.0))]
+    ValuesGoBack(BTreeSet<Text>),
     #[error("The service {0:?} runs again, because data was restored or lost since its last run.")]
     StepUndone(Text),
+    #[error("The service {0:?} has finished, and does not run again without a change; `pannier compose up {0}` runs it.")]
+    StepFinished(Text),
+    #[error("The service {0:?} stops before its new container starts, because the old one has a volume for itself.")]
+    StopsFirst(Text),
     #[error("The release has to wait, because {0}.")]
     Waits(RunningStep),
+    #[error("The service {0:?} gets a port of its range when it is next replaced, as with `pannier compose up --force-recreate {0}`.")]
+    KeepsPort(Text),
+    #[error("warning: `start-first` has no effect on {0:?}, because its range needs one more port than it has replicas")]
+    NoSparePort(Text),
+    #[error("The service {service:?} restarts in the new network of {owner:?}. It keeps its container, unlike in Docker.")]
+    RestartsInPlace { service: Text, owner: Text },
 }
 
 fn orphans(services: &BTreeSet<(Text, bool)>) -> String {
     let describe = |(name, has_schedule): &(Text, bool)| format!("{name}{}", if *has_schedule { " (its schedule goes on)" } else { "" });
     services.iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
+fn names(values: &BTreeSet<Text>) -> String {
+    values.iter().map(|name| &**name).collect::<Vec<&str>>().join(", ")
 }
 
 fn kind_of_source(source: &str) -> &'static str {

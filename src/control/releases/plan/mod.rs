@@ -8,16 +8,18 @@ mod files;
 mod guards;
 mod live_copies;
 mod messages;
+mod networks;
+mod orphans;
 mod record;
 mod rollback;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use self::files::takes_over;
 pub use self::guards::PortMove;
 pub use self::live_copies::{Neighbour, writable_binds};
 pub use self::messages::{Note, Refusal};
+pub(crate) use self::orphans::excludes;
 pub use self::rollback::rollback_refusal;
 pub use self::values::item_with_value;
 use crate::{Change, Deployed, Submission, SubmittedJob, VariableWrite, Writes, edit};
@@ -83,6 +85,8 @@ pub fn draft<'a>(deployed: &'a Deployed, submission: &'a Submission, now: Timest
         Change::Rollback { target, .. } => draft.restore(*target)?,
         Change::Image(job) => draft.replace_job(job)?,
     };
+    let undone_values = draft.undone_values();
+    draft.notes.extend(undone_values.map(Note::ValuesGoBack));
     draft.jobs.retain(|submitted| !submitted.job.groups.is_empty());
     Ok(draft)
 }
@@ -95,11 +99,18 @@ impl Draft<'_> {
     }
 
     pub fn finish(mut self) -> Plan {
+        self.keep_ports_without_range();
+        self.stop_first_without_spare_port();
         self.adjust_to_running();
         self.replace_followers_at_sites();
         let comparison = self.compare();
+        let restarts = self.network_restarts(&comparison);
+        self.notes.extend(restarts);
         let mut refusals = self.refusals();
+        refusals.extend(self.short_ranges());
         refusals.extend(self.ended_dependencies(&comparison));
+        refusals.extend(self.orphans_in_the_way());
+        self.note_finished_steps(&comparison.changes);
         if comparison.retries {
             self.notes.push(Note::Retry);
         }

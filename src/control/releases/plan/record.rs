@@ -15,6 +15,7 @@ impl Draft<'_> {
     pub(super) fn record(&self, comparison: Comparison) -> Writes {
         let Comparison { mut writes, changes, roles, starts, .. } = comparison;
         writes.variables.clone_from(&self.variables);
+        writes.restored_values = self.undone_values().unwrap_or_default();
         writes.submitter.clone_from(&self.submission.author);
         let only_starts = writes.jobs.is_empty() && changes.values().all(|change| *change == ServiceChange::Started);
         let cause = match only_starts && !self.has_new_files() {
@@ -45,12 +46,21 @@ impl Draft<'_> {
             created_variables: created.map(|variable| variable.path.clone()).collect(),
             ..ProjectRelease::new(history.key.clone(), next_number(&history), cause, self.now)
         };
+        release.set_values.extend(writes.restored_values.iter().cloned());
         if let Some(earlier) = with_same_files(&history, &release.cause) {
             release.commit.clone_from(&earlier.commit);
             // A new image or a removal is a change that the next rollback should undo.
             if !matches!(release.cause, ReleaseCause::Image | ReleaseCause::Removal) {
                 release.origin = earlier.origin;
             }
+        }
+        let only_repeats = release.changes.values().all(|change| matches!(change, ServiceChange::Repeated | ServiceChange::Started));
+        if let Some(current) = history.current().filter(|current| current.definition == release.definition)
+            && only_repeats
+            && matches!(release.cause, ReleaseCause::Files(_))
+        {
+            // A rollback would find nothing to undo.
+            release.origin = current.origin;
         }
         if let Some(interrupted) = interrupted {
             self.continue_release(&mut release, &interrupted);

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::{Draft, Refusal};
-use crate::step::spared_group;
+use crate::step::runs_since;
 use crate::{Deployed, RollbackTarget, SubmittedJob, edit};
 use pannier_model::project_release::{ProjectRelease, ReleaseCause, ReleasePhase, Versions};
+use pannier_model::sparing::spared_groups;
 use pannier_model::{Job, Task, TaskGroup, Text};
 
 /// The number of a release, if the versions are those of one, and the versions.
@@ -68,8 +69,7 @@ fn kept_at_sites(deployed: &Deployed, restored: &[&Arc<Job>]) -> Option<Text> {
     }
     let current = deployed.running().find(|running| running.job.is_project_at_sites())?;
     let earlier = restored.iter().find(|job| job.key == current.job.key)?;
-    let kept = earlier.groups.iter().find_map(|old| spared_group(current, earlier, old, None))?;
-    Some(kept.name)
+    spared_groups(earlier, &runs_since(current, earlier, None)).first().map(|kept| kept.group.name.clone())
 }
 
 fn has_other_image(old: &TaskGroup, new: &TaskGroup) -> bool {

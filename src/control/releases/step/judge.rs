@@ -32,8 +32,8 @@ const RECOVERY_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a container may take to accept the connections of its route, after its health check has passed.
 const ROUTE_PATIENCE: Duration = Duration::from_secs(15);
 
-/// The same after its start, if it has no health check that would tell a slow start from a wrong port.
-const UNCHECKED_ROUTE_PATIENCE: Duration = Duration::from_secs(120);
+/// How long a container may take to answer its route or its dependents, if it has no health check that would tell when it is ready.
+const UNCHECKED_START_PATIENCE: Duration = Duration::from_secs(120);
 
 pub(super) enum Outcome {
     Open,
@@ -226,6 +226,7 @@ impl<'a> Judge<'a> {
     fn others_ready_at(&self, service: &ServiceProgress<'_>) -> Option<Timestamp> {
         let mut ready_at = Timestamp::default();
         let needs_it = |other: &ServiceProgress<'_>| self.deployed.with_dependencies([other.name().clone()]).contains(service.name());
+        let needed = self.deployed.with_dependencies([service.name().clone()]);
         for other in self.with_role(Role::Started).filter(|other| !needs_it(other)) {
             if other.absence == Some(Absence::Downloading) {
                 return None;
@@ -234,6 +235,9 @@ impl<'a> Judge<'a> {
                 match container.state {
                     ContainerState::Starting(_) | ContainerState::Running(Check::Starting) => return None,
                     ContainerState::Running(_) if other.group.run_once => return None,
+                    ContainerState::Running(Check::None) if needed.contains(other.name()) => {
+                        ready_at = ready_at.max(container.last_start + UNCHECKED_START_PATIENCE);
+                    }
                     ContainerState::Running(_) => ready_at = ready_at.max(self.ready_at(container)),
                     ContainerState::Completed(_) => ready_at = ready_at.max(container.last_change),
                     _ => {}
@@ -248,7 +252,7 @@ impl<'a> Judge<'a> {
             let Route::Broken(reason) = self.route(container) else { return None };
             let patience = match container.state {
                 ContainerState::Running(Check::Passing) => ROUTE_PATIENCE,
-                ContainerState::Running(Check::None) => UNCHECKED_ROUTE_PATIENCE,
+                ContainerState::Running(Check::None) => UNCHECKED_START_PATIENCE,
                 _ => return None,
             };
             let is_lasting = container.last_change + patience <= self.now && self.role(service) >= Some(Role::Repaired);

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 use self::judge::{Judge, Outcome};
 pub use self::sites::{is_cancelled_at_sites, rollback_misses_sites, wait_for_sites};
-pub(crate) use self::sparing::spared_group;
+pub(crate) use self::sparing::runs_since;
 use crate::{Container, Deployed, JobAction, Writes};
 use pannier_model::actor::ActorKind;
 use pannier_model::project_release::{ProjectRelease, ReleaseFailure, ReleasePhase, Role};

@@ -1,16 +1,16 @@
-//! Makes the job of an automatic rollback. It spares the services whose data may no longer suit their old image.
+//! Makes the job of an automatic rollback. [`pannier_model::sparing`] decides which services it spares.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::ended::would_run_again;
-use crate::deployed::with_dependencies;
-use crate::plan::takes_over;
+use crate::plan::excludes;
 use crate::{Container, DeployedJob, Reversion, edit};
 use pannier_model::actor::ActorKind;
 use pannier_model::event_cause::EventCause;
 use pannier_model::in_place::runs_alike;
 use pannier_model::project_release::{Fault, ReleaseFailure, Rollback};
+use pannier_model::sparing::{Run, SparedGroup, spared_groups};
 use pannier_model::{ConfigValue, Job, TaskGroup, Text};
 
 /// A rollback that is `repeated` spares no more services than before.
@@ -20,25 +20,26 @@ pub(super) fn reversion(current: &DeployedJob, earlier: &Job, failure: &ReleaseF
         edit::keep_pause(&mut job, &current.job);
     }
     let is_rollback = current.job.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::AutoRevert);
+    let mut runs = runs_since(current, earlier, Some(failure));
+    runs.retain(|run| repeated.is_none_or(|first| first.spared.contains(&run.group.name)));
+    let staying = spared_groups(earlier, &runs);
     let mut spared = BTreeSet::new();
     for group in job.groups.iter_mut() {
-        let may_stay = |kept: &TaskGroup| !spared.contains(&kept.name) && repeated.is_none_or(|first| first.spared.contains(&kept.name));
-        if let Some(mut kept) = spared_group(current, earlier, group, Some(failure)).filter(may_stay) {
-            // The restored services know a renamed one by its old names.
-            let old_names: Vec<Text> = group.aliases().filter(|old| kept.aliases().all(|own| own != *old)).cloned().collect();
-            if let Some(network) = kept.networks.first_mut() {
-                network.aliases.extend(old_names);
-            }
-            spared.insert(kept.name.clone());
-            *group = kept;
+        if let Some(kept) = staying.iter().find(|kept| kept.replaces.is_some_and(|old| old.name == group.name)) {
+            spared.insert(kept.group.name.clone());
+            *group = in_place_of(group, kept, failure);
         } else if would_run_again(current, earlier, group) {
             edit::only_create(group);
         } else if is_rollback && current.job.group(&group.name).is_some_and(|new| needs_stop_first(current, new)) {
             edit::stop_first(group);
         }
     }
+    // An added service must not keep the port or the name of a restored one.
+    let is_rival =
+        |kept: &SparedGroup<'_>| job.groups.iter().any(|old| !spared.contains(&old.name) && excludes((kept.job, kept.group), (&job, old)));
+    let added = staying.iter().filter(|kept| kept.replaces.is_none() && failure.service() != Some(&kept.group.name) && !is_rival(kept));
+    let added: Vec<TaskGroup> = added.map(|kept| kept.group.clone()).collect();
     if !spared.is_empty() {
-        let added = added_dependencies(current, &job, &spared, failure);
         spared.extend(added.iter().map(|group| group.name.clone()));
         job.groups.extend(added);
         keep_possible_dependencies(&mut job, earlier);
@@ -47,29 +48,33 @@ pub(super) fn reversion(current: &DeployedJob, earlier: &Job, failure: &ReleaseF
     Reversion { job, spared, keeps_values: false, repeats_steps: false }
 }
 
-/// The group that stays in the place of `old`. It may have another name, or be that of an interrupted release.
-pub(crate) fn spared_group(current: &DeployedJob, earlier: &Job, old: &TaskGroup, failure: Option<&ReleaseFailure>) -> Option<TaskGroup> {
-    current.versions.iter().take_while(|version| version.version > earlier.version).find_map(|version| {
-        let is_renamed = |new: &&TaskGroup| !new.run_once && earlier.group(&new.name).is_none() && new.takes_data_of(earlier, &old.name);
-        let new = version.group(&old.name).or_else(|| version.groups.iter().find(is_renamed))?;
-        let mut containers = containers_of(current, version, new);
-        if version.is_project_at_sites() {
-            // Each site has its own data, so a failure at one says nothing about the others.
-            containers.retain(|container| !container.is_troubled());
+/// The containers of the versions after `earlier` that have started, and whose service has not failed. A broken route is no failure of
+/// the image.
+pub(crate) fn runs_since<'a>(current: &'a DeployedJob, earlier: &Job, failure: Option<&ReleaseFailure>) -> Vec<Run<'a>> {
+    let failed_container = match failure {
+        Some(ReleaseFailure::Service(failed)) if !matches!(failed.fault, Fault::BrokenRoute(_)) => failed.container,
+        _ => None,
+    };
+    let mut runs = Vec::new();
+    for version in current.versions.iter().take_while(|version| version.version > earlier.version) {
+        for group in &version.groups {
+            let mut containers = containers_of(current, version, group);
+            if version.is_project_at_sites() {
+                // Each site has its own data, so a failure at one says nothing about the others.
+                containers.retain(|container| !container.is_troubled());
+            }
+            if containers.iter().any(|container| container.is_troubled() || failed_container == Some(container.id)) {
+                continue;
+            }
+            runs.extend(containers.into_iter().filter(|container| container.started_at.is_some()).map(|container| Run {
+                job: version,
+                group,
+                digests: group.tasks.first().map(|task| task.name.clone()).zip(container.digest.clone()).into_iter().collect(),
+                has_image_volume: container.has_cause(EventCause::ImageVolumeUnmounted) && !container.is_canary,
+            }));
         }
-        let fault = match failure {
-            Some(ReleaseFailure::Service(failed)) if containers.iter().any(|own| failed.container == Some(own.id)) => Some(&failed.fault),
-            _ => None,
-        };
-        let mut kept = new.clone();
-        match fault {
-            Some(Fault::BrokenRoute(_)) => restore_routes(&mut kept, old),
-            Some(_) => return None,
-            None => {}
-        }
-        let has_failed = containers.iter().any(|container| container.is_troubled());
-        (!has_failed && !new.run_once && may_have_upgraded_data(&containers, new, earlier, old)).then_some(kept)
-    })
+    }
+    runs
 }
 
 /// The containers that run this group of this version.
@@ -79,24 +84,18 @@ fn containers_of<'a>(current: &'a DeployedJob, version: &Job, group: &TaskGroup)
     own.filter(|container| container.is_wanted && current.version(container.version).is_some_and(is_alike)).collect()
 }
 
-/// Whether a new image has started on writable data. One that is not healthy yet may be in the middle of its upgrade.
-fn may_have_upgraded_data(containers: &[&Container], new: &TaskGroup, earlier: &Job, old: &TaskGroup) -> bool {
-    let old_digest = old.tasks.first().and_then(|task| earlier.recorded_digest(&old.name, task));
-    let has_other_name = !new.tasks.iter().map(|task| task.image()).eq(old.tasks.iter().map(|task| task.image()));
-    let has_data = new.writes_data_of(old);
-    containers.iter().filter(|container| container.started_at.is_some()).any(|container| {
-        let has_other_image = old_digest.zip(container.digest.as_ref()).map_or(has_other_name, |(old, new)| old != new);
-        has_other_image && (has_data || (container.has_cause(EventCause::ImageVolumeUnmounted) && !container.is_canary))
-    })
-}
-
-/// The new services that the spared ones need. Without them, these would fail, and get their old image after all.
-fn added_dependencies(current: &DeployedJob, job: &Job, spared: &BTreeSet<Text>, failure: &ReleaseFailure) -> Vec<TaskGroup> {
-    let needed = with_dependencies(spared.iter().cloned(), |name| job.group(name).or_else(|| current.job.group(name)));
-    let added = current.job.groups.iter().filter(|group| needed.contains(&group.name) && job.group(&group.name).is_none());
-    // An added service must not keep the port or the name of a restored one.
-    let is_rival = |group: &TaskGroup| job.groups.iter().any(|old| !spared.contains(&old.name) && takes_over(group, job, old));
-    added.filter(|group| !group.run_once && failure.service() != Some(&group.name) && !is_rival(group)).cloned().collect()
+/// The group of a spared service, as the restored ones need it.
+fn in_place_of(old: &TaskGroup, spared: &SparedGroup<'_>, failure: &ReleaseFailure) -> TaskGroup {
+    let mut kept = spared.group.clone();
+    if matches!(failure, ReleaseFailure::Service(failed) if failed.service == kept.name && matches!(failed.fault, Fault::BrokenRoute(_))) {
+        restore_routes(&mut kept, old);
+    }
+    // The restored services know a renamed one by its old names.
+    let old_names: Vec<Text> = old.aliases().filter(|name| kept.aliases().all(|own| own != *name)).cloned().collect();
+    if let Some(network) = kept.networks.first_mut() {
+        network.aliases.extend(old_names);
+    }
+    kept
 }
 
 /// Leaves the services of `earlier` in their former order, after the added ones. The two orders together could have a cycle.

@@ -24,7 +24,8 @@ fn with_password(password: &str) -> Files {
 
 fn published(services: &[Published<'_>]) -> Files {
     files_of(services.iter().map(|(image, port, needed)| {
-        let port = Port { label: "main".into(), static_port: Some(*port), to: 80, host_network: "".into(), ignore_collision: false };
+        let port =
+            Port { label: "main".into(), static_port: Some(*port), to: 80, host_network: "".into(), ignore_collision: false, range: None };
         let dependency =
             needed.map(|name| Dependency { group: name.into(), job: None, condition: None, timeout: None, is_optional: false });
         TaskGroup {
@@ -41,6 +42,25 @@ fn blocked_ports(world: &World, services: &[Published<'_>]) -> Vec<u16> {
         [Refusal::PortCycle(moves)] => moves.iter().map(|blocked| blocked.port).collect(),
         others => panic!("{others:?}"),
     }
+}
+
+fn with_range(image: &str, range: &str) -> Files {
+    let range = pannier_model::network::PortRange::parse(range);
+    let port = Port { label: "main".into(), static_port: None, to: 80, host_network: "".into(), ignore_collision: false, range };
+    files_of([TaskGroup { networks: vec![Network { ports: vec![port], ..Network::default() }], ..service(image) }])
+}
+
+#[test]
+fn service_gets_its_range_when_it_is_replaced_and_cannot_outgrow_it() {
+    let world = World::running(with_range("web:1", ""));
+    let plan = world.plan(up(with_range("web:1", "9001-9002")));
+    assert!(plan.changes.is_empty());
+    assert_eq!(plan.notes, [Note::KeepsPort("web".into())]);
+    assert!(world.plan(up(with_range("web:2", "9001-9002"))).jobs[0].groups[0].ports().all(|port| port.range.is_some()));
+    let world = World::running(with_range("web:1", "9001-9002"));
+    let refusals = |count: u32| world.plan(crate::Change::Scale([("web".into(), count)].into())).refusals;
+    assert!(refusals(2).is_empty());
+    assert!(matches!(refusals(3)[..], [Refusal::ShortRange { replicas: 3, .. }]));
 }
 
 #[test]
@@ -122,4 +142,38 @@ fn a_value_replaces_its_users_unless_one_is_stopped() {
     world.apply(plan.writes);
     assert_eq!(world.deployed.variables[WEB_VARIABLE].items[&value_item("PASSWORD")], "new");
     assert_eq!(world.deployed.variables[values_path(PROJECT).as_str()].items["PASSWORD"], "newer");
+}
+
+#[test]
+fn a_service_that_takes_the_data_of_an_orphan_needs_its_removal() {
+    let world = World::running(files(&["db:1"]));
+    let renamed = files_of([with_volume(service("postgres:1"), "shop_data")]);
+    assert_eq!(changes(&world.plan(up(renamed.clone()))), [("db", Removed), ("postgres", ServiceChange::Added)]);
+    let refusal = Refusal::OrphanInTheWay { orphan: "db".into(), service: "postgres".into() };
+    assert_eq!(world.plan(up(Files { removes_orphans: false, ..renamed })).refusals, [refusal]);
+}
+
+#[test]
+fn files_with_only_a_selection_change_nothing_else() {
+    let world = World::running(files(&["cache:1", "db:1", "web:1"]));
+    let selection = Files { named: ["web".into()].into(), inactive: ["cache".into(), "db".into()].into(), ..files(&["web:1"]) };
+    assert!(world.plan(up(selection)).writes.jobs.is_empty());
+}
+
+#[test]
+fn a_finished_step_runs_again_at_an_explicit_up_if_it_has_a_bind() {
+    for has_bind in [false, true] {
+        let mut step = TaskGroup { run_once: true, ..service("migrate:1") };
+        let ConfigValue::Map(config) = &mut step.tasks[0].config else { panic!("the config is no map") };
+        let binds = has_bind.then(|| ConfigValue::String("/srv/shop:/app".to_owned()));
+        config.insert("volumes".to_owned(), ConfigValue::List(Vec::from_iter(binds)));
+        let files = files_of([step]);
+        let mut world = World::empty();
+        world.register(files.clone());
+        world.deployed.jobs[0].succeeded_steps.insert("migrate".into());
+        let plan = world.plan(up(files.clone()));
+        assert_eq!(changes(&plan) == [("migrate", ServiceChange::Repeated)], has_bind);
+        assert_eq!(plan.notes == [Note::StepFinished("migrate".into())], !has_bind);
+        assert_eq!(changes(&world.plan(up(Files { keeps_stopped: true, ..files }))), []);
+    }
 }

@@ -185,3 +185,28 @@ fn neither_a_stop_nor_another_change_makes_a_broken_service_a_success() {
     world.submit(up(files(&["cache:2", "web:1"])));
     assert_eq!(world.phase_after_crashes("web"), Failed);
 }
+
+#[test]
+fn a_dependency_without_a_check_has_two_minutes_to_answer() {
+    let version = |database: &str, web: &str| {
+        let needed = Dependency { group: "db".into(), job: None, condition: None, timeout: None, is_optional: false };
+        files_of([service(database), TaskGroup { depends_on: vec![needed], ..service(web) }])
+    };
+    let mut world = World::running(version("db:1", "web:1"));
+    world.submit(up(version("db:2", "web:2")));
+    assert_eq!(world.phase_after_crashes("web"), Observing);
+    assert_eq!(world.phase_after(100), Observing);
+    assert_eq!(world.phase_after_crashes("web"), GoingBack);
+}
+
+#[test]
+fn services_of_one_image_on_one_volume_go_back_together() {
+    let version = |image: &str| {
+        let web = with_volume(service(image), "shop_uploads");
+        files_of([TaskGroup { name: "worker".into(), ..web.clone() }, web])
+    };
+    let mut world = World::running(version("web:1"));
+    world.submit(up(version("web:2")));
+    assert_eq!(world.phase_after_crashes("web"), GoingBack);
+    assert_eq!(world.images(), ["web:1", "web:1"]);
+}

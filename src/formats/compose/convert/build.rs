@@ -122,7 +122,7 @@ fn build(context: &Context<'_>, field: Field<'_>, platform: Option<&str>) -> Bui
     };
     let pairs = |key| {
         let value = |entry: Field<'_>| match entry.is_null() {
-            true => entry.sources.scope(entry.place).variables.get(entry.key).map(|text| text.value.clone()),
+            true => entry.sources.variable(entry.place, entry.key).map(|text| text.value),
             false => entry.text().map(str::to_owned),
         };
         fields.entries(key).into_iter().filter_map(|entry| Some((entry.key.to_owned(), value(entry)?))).collect::<Vec<_>>()

@@ -1,5 +1,6 @@
 //! Makes jobs of the merged tree. Each module reads some keys of a service, and adds to its [`Group`].
 
+mod anonymous;
 mod binds;
 mod build;
 mod container;
@@ -7,21 +8,23 @@ mod defaults;
 mod environment;
 mod files;
 mod graph;
-mod inputs;
 mod machine_files;
 mod mounts;
 mod network;
 mod networks;
 mod operator_paths;
 mod policy;
+mod privileges;
 mod references;
 mod routes;
 mod schedule;
+mod selection;
 mod sent;
 mod shares;
 mod site_env;
 mod sites;
 mod spread;
+mod start_first;
 mod subnets;
 mod volumes;
 
@@ -41,6 +44,7 @@ pub(crate) use self::environment::read_files;
 use self::graph::Role;
 use self::mounts::Mount;
 use self::references::References;
+use self::selection::Selection;
 pub use self::site_env::site_env_names;
 use self::volumes::VolumeUse;
 use crate::document::Document;
@@ -128,8 +132,12 @@ struct Group<'a> {
     /// With replicas, it would be spread.
     spreads_replicas: bool,
     pauses_on_failure: bool,
-    /// The digest of a step's bound files.
-    inputs: Option<String>,
+    /// See [`selection`].
+    is_selected: bool,
+    /// Its `update` block, until [`start_first`] has completed it.
+    update: Option<Block>,
+    /// The key that asks for `start-first`.
+    start_first: Option<Field<'a>>,
 }
 
 pub fn project(document: &Document, options: &Options, sources: &Sources) -> Project {
@@ -169,25 +177,28 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
         let help = if all.is_empty() { "write them below `services`" } else { "choose a profile with --profile" };
         root.parent.error("the project has no service to run", help);
     }
-    let roles = graph::roles(&services, &all, &context);
+    let (selection, roles) = Selection::with_roles(&context, &services, &all);
     let external_networks = networks::check(&context, &services);
-    let fields: Vec<Fields<'_>> = services.iter().map(Field::fields).collect();
-    let mounts = mounts::read_all(&fields);
+    let (fields, mounts) = selection.read(&context, &services);
     let writable = binds::writable_paths(&context, mounts.iter().flatten());
     let is_wanted = |fields: &Fields<'_>| options.one_off.as_ref().is_none_or(|one_off| one_off.service == fields.parent.key);
     let mut groups = Vec::new();
     for ((fields, role), mounts) in fields.into_iter().zip(roles).zip(&mounts) {
         if is_wanted(&fields) {
-            let group = convert(&context, &fields, role, mounts, &writable);
-            binds::check_standby(&context, fields.parent, &group);
-            groups.push(group);
+            groups.push(selection.convert(&context, fields.parent.key, || {
+                let group = convert(&context, &fields, role, mounts, &writable);
+                binds::check_standby(&context, fields.parent, &group);
+                // This reports the unknown keys.
+                drop(fields);
+                group
+            }));
         } else {
             fields.ignore();
         }
     }
     spread::choose(&context, &extension, &mut groups);
-    groups.iter().for_each(subnets::check_replicas);
-    inputs::add_digests(&context, &mut groups);
+    groups.iter().filter(|group| group.is_selected).for_each(subnets::check_replicas);
+    start_first::finish_updates(&context, &mut groups);
     network::finish_ports(&context, &mut groups);
     let volumes = volumes::attach(&context, &mut groups);
 
@@ -207,7 +218,7 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
     }
     let is_pinned = home.is_some() || extension.text("node").is_some() || options.one_off.is_some();
     shares::add_leases(&mut groups, is_pinned, context.standby.is_some());
-    let is_inactive = |field: &&Field<'_>| services.iter().all(|active| active.key != field.key);
+    let is_inactive = |field: &&Field<'_>| services.iter().all(|active| active.key != field.key) || !selection.contains(field.key);
     let mut project = Project {
         name: document.name.clone(),
         directory: document.scope.directory.clone(),
@@ -247,7 +258,11 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
     };
     for (job, _) in &mut jobs {
         let key = if options.one_off.is_some() { ONE_OFF_KEY } else { Project::META_KEY };
-        job.push_pairs("meta", meta(key));
+        let mut pairs = meta(key);
+        if options.one_off.is_none() {
+            pairs.extend(volumes::sharing(&context));
+        }
+        job.push_pairs("meta", pairs);
     }
     let [(main_job, _), (global_job, _)] = &mut jobs;
     if options.one_off.is_none() {
@@ -256,7 +271,7 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
     sites::convert(&context, &extension, &groups, global_job);
     let passwords: BTreeMap<String, String> = groups.iter().flat_map(|group| group.references.passwords.clone()).collect();
     let mut scheduled = Vec::new();
-    for mut group in groups {
+    for mut group in groups.into_iter().filter(|group| group.is_selected) {
         if let Some(periodic) = group.schedule.take() {
             let mut job = beside.clone().relabelled(&group.role.job);
             job.push_pairs("meta", meta(ONE_OFF_KEY));
@@ -283,6 +298,7 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
     }
     if let Some(field) = extension.get("share")
         && options.one_off.is_none()
+        && options.services.is_empty()
         && !sources.has_errors()
     {
         let jobs: Vec<_> = project.parsed_jobs.iter().map(|(_, parsed)| &parsed.job).collect();
@@ -348,7 +364,9 @@ fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mount
         spread: None,
         spreads_replicas: false,
         pauses_on_failure: false,
-        inputs: None,
+        is_selected: true,
+        update: None,
+        start_first: None,
     };
     // `graph` has read them.
     let _ = (fields.get("profiles"), fields.get("depends_on"), fields.get("links"));
@@ -366,7 +384,7 @@ fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mount
     }
     environment::convert(context, fields, &mut group);
     site_env::convert(&extension, &mut group);
-    container::convert(fields, &mut group);
+    let privileges = container::convert(fields, &mut group);
     network::convert(context, fields, &mut group);
     routes::convert(context, fields, &extension, &mut group);
     mounts::convert(context, fields, mounts, writable, &mut group);
@@ -377,8 +395,8 @@ fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mount
     }
     group.block.push_pairs("meta", meta);
     container::pre_start(fields, &mut group);
+    privileges.claim(context, field, &mut group);
     build::keep_files(context, &mut group);
-    build::warn_of_database(fields, &group);
     group
 }
 
@@ -405,9 +423,7 @@ fn finish(context: &Context<'_>, group: Group<'_>, project: &mut Project) -> Blo
     }
     task.push(config);
     task.push_pairs("env", group.env.iter().map(|(name, value)| (name.as_str(), value.clone())).collect());
-    let mut meta = context.home.meta(group.pin);
-    meta.extend(group.inputs.map(|digest| (inputs::INPUTS_KEY, quoted(&digest))));
-    references.declare(&mut task, meta);
+    references.declare(&mut task, context.home.meta(group.pin));
     group.templates.into_values().for_each(|template| task.push(template));
     task.sort(&["config", "follow_image", "env", "secret", "meta", "volume_mount", "resources", "logs", "template"]);
     group.role.dependencies.into_iter().chain([group.network, task]).for_each(|inner| block.push(inner));

@@ -61,7 +61,7 @@ pub fn reference(fact: &str) -> Expression {
     if is_plain { Expression::Line(format!("\"${{{fact}}}\"")) } else { format!("${{{fact}}}").as_str().into() }
 }
 
-pub fn convert(context: &Context<'_>, service: &Fields<'_>, extension: &Fields<'_>, group: &mut Group<'_>) {
+pub fn convert<'a>(context: &Context<'_>, service: &Fields<'a>, extension: &Fields<'_>, group: &mut Group<'a>) {
     let deploy = service.fields("deploy");
     // `routes` has read them.
     let _ = deploy.get("labels");
@@ -123,9 +123,11 @@ fn restart(context: &Context<'_>, service: &Fields<'_>, policy: &Fields<'_>, is_
     let is_server = !group.exposed.is_empty() || group.role.is_needed || service.get("healthcheck").is_some();
     let is_implied = group.is_earlier && is_never && !is_server && !group.role.is_global;
     let runs_once = !group.role.is_scheduled && (group.role.must_end || is_step.unwrap_or(is_implied));
-    // The project would not come up without a step that other services wait for.
-    let is_awaited = runs_once && (group.role.must_end || group.role.is_needed);
-    group.runs_at_most_once = forbids_restarts && group.defaults.is_docker() && !group.is_earlier && !is_awaited;
+    // The project would not come up without a service that others wait for, unless the file says that it must not return.
+    let is_awaited = group.role.must_end || (group.role.is_needed && (runs_once || !forbids_restarts));
+    let has_returned = !forbids_restarts && context.options.target.returning_services.contains(&group.service.name);
+    let must_not_repeat = (forbids_restarts || may_repeat_work) && !is_awaited && !has_returned;
+    group.runs_at_most_once = must_not_repeat && group.defaults.is_docker() && !group.is_earlier;
     if runs_once {
         group.service.runs_once = true;
         group.block.set("run_once", true);
@@ -233,7 +235,7 @@ fn gpu(request: Field<'_>) -> Block {
     Block::labelled("device", &name).at(request.place).with("count", i64::from(count.unwrap_or(1)))
 }
 
-fn update(context: &Context<'_>, service: &Fields<'_>, config: &Fields<'_>, group: &mut Group<'_>) {
+fn update<'a>(context: &Context<'_>, service: &Fields<'_>, config: &Fields<'a>, group: &mut Group<'a>) {
     let mut block = Block::new("update").at(config.parent.place);
     if context.has_sites {
         config.without_effect(&["parallelism"], "`max_parallel` in the top-level `x-pannier` says how many nodes change at a time");
@@ -249,23 +251,13 @@ fn update(context: &Context<'_>, service: &Fields<'_>, config: &Fields<'_>, grou
         _ => {}
     }
     config.without_effect(&["max_failure_ratio"], "an update ends at its first failure");
-    if config.get("order").and_then(|field| field.choice(&["start-first", "stop-first"])) == Some("start-first") {
-        let has_data = !group.volumes.is_empty() || (group.is_only_writer && group.count == 1);
-        if group.mac_address.is_some() {
-            config.without_effect(&["order"], "the old container must first give up its MAC address");
-        } else if !has_data && group.service.ports.iter().all(|port| port.published.is_none()) && !group.role.is_global {
-            block.set("canary", 1_i64);
-            block.set("auto_promote", true);
-        } else {
-            config.without_effect(&["order"], "the old container must first give up its volumes and fixed ports");
-        }
-    }
+    group.start_first = config.get("order").filter(|field| field.choice(&["start-first", "stop-first"]) == Some("start-first"));
     let needed = service.get("healthcheck").map_or(Duration::ZERO, check_time).saturating_add(healthy.unwrap_or_default());
     if needed.saturating_add(MARGIN) > HEALTHY_DEADLINE {
         block.set("healthy_deadline", needed.saturating_add(MARGIN));
         block.set("progress_deadline", needed.saturating_add(2 * MARGIN));
     }
-    group.block.push(block);
+    group.update = Some(block);
 }
 
 /// The longest time until a health check gives up, with Docker's defaults.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use pannier_model::shared_data::{SEPARATOR, SHARED_KEY, UNSHARED_KEY};
 use pannier_model::volume::check_name;
 
 use super::shares::Share;
 use super::{Context, Group, routes};
 use crate::field::Field;
-use crate::hcl::Block;
+use crate::hcl::{Block, quoted};
 use crate::project::Volume;
 use crate::sources::Place;
 
@@ -25,6 +26,8 @@ pub struct Declaration<'a> {
     pub capacity: Option<&'a str>,
     pub backup: Option<Block>,
     pub standby: Option<Block>,
+    /// Whether two versions may use it at once. `None`: the file does not say.
+    pub is_shared: Option<bool>,
 }
 
 /// One mount of a volume.
@@ -85,7 +88,27 @@ pub fn declare<'a>(field: Field<'a>, project: &str) -> Declaration<'a> {
         capacity: extension.text("capacity"),
         backup,
         standby: extension.get("standby").filter(|_| !is_external).and_then(standby),
+        is_shared: extension.get("shared").and_then(|field| field.flag()),
     }
+}
+
+/// What the file says about sharing, as entries of a job's `meta`.
+pub fn sharing(context: &Context<'_>) -> Vec<(&'static str, String)> {
+    let mut entries = Vec::new();
+    for (key, is_shared) in [(SHARED_KEY, true), (UNSHARED_KEY, false)] {
+        let declared = context.volumes.iter().filter(|(_, volume)| volume.is_shared == Some(is_shared));
+        let sources: Vec<&str> = declared
+            .map(|(label, volume)| match volume.directory {
+                Some(directory) => directory.trim_end_matches('/'),
+                None if volume.remote.is_some() => label,
+                None => volume.name.as_str(),
+            })
+            .collect();
+        if !sources.is_empty() {
+            entries.push((key, quoted(&sources.join(SEPARATOR))));
+        }
+    }
+    entries
 }
 
 /// `true`, `false`, or the attributes of the block.
@@ -107,7 +130,9 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
                 (used.origin.clone(), group.role.is_global, 0)
             });
             let error = |message: String, help: &str| context.sources.error(used.place, message, help);
-            if let Err(message) = check_name(name) {
+            if !group.is_selected {
+                // Its problems are not reported.
+            } else if let Err(message) = check_name(name) {
                 error(message, "declare a volume with another name");
             } else if *origin != used.origin {
                 error(format!("two different mounts would use the volume {name:?}"), "declare a named volume for one of them");
@@ -120,7 +145,10 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
             }
         }
     }
-    for group in groups {
+    // The project's record of its binds needs those of all services.
+    let selected = || groups.iter().filter(|group| group.is_selected).flat_map(|group| &group.volumes);
+    volumes.retain(|volume| volume.bind.is_some() || selected().any(|used| used.declaration.name == volume.name));
+    for group in groups.iter_mut().filter(|group| group.is_selected) {
         for (index, used) in group.volumes.iter().enumerate() {
             let declaration = &used.declaration;
             let is_same = |other: &&VolumeUse<'_>| other.declaration.name == declaration.name;
@@ -146,9 +174,10 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
             if group.volumes.iter().filter(is_same).all(|other| !other.writes()) {
                 block.set("read_only", true);
             }
+            let has_writers = users.get(&declaration.name).is_some_and(|(_, _, writers)| *writers > 1);
             if used.is_anonymous && is_per_replica(context, used, group.count) {
                 block.set("per_alloc", true);
-            } else if !declaration.is_external && users.get(&declaration.name).is_some_and(|(_, _, writers)| *writers > 1) {
+            } else if !declaration.is_external && (has_writers || declaration.is_shared == Some(true)) {
                 block.set("access_mode", "single-node-multi-writer");
             }
             declaration.backup.iter().for_each(|backup| block.push(backup.clone()));

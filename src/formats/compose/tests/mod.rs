@@ -8,8 +8,10 @@ mod keys;
 mod mapping;
 mod networks;
 mod releases;
+mod selection;
 mod site_env;
 mod sites;
+mod stored_values;
 mod texts;
 
 use std::collections::BTreeMap;

@@ -162,6 +162,14 @@ impl Reader<'_> {
             return None;
         }
         let group = parsed.job.groups.iter().find(|group| group.has_operator_paths())?;
+        if group.has_operator_privileges() {
+            let message = format!(
+                "{:?} has `operator_privileges`, which a Git source may not use; let the node allow the privileges, and run \
+                 `pannier compose up` once as root on it: see `pannier docs containers`",
+                &*group.name
+            );
+            return Some(super::error(&candidate.name, message));
+        }
         let message = format!(
             "{:?} mounts paths of its node with `operator_paths`, which a Git source may not use; in a Compose file, add \
              `x-pannier: {{binds: volumes}}`, and run `pannier compose stop` and `pannier compose up` once as root on the node; \

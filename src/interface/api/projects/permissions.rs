@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{ownership, planning};
 use crate::ApiError;
 use crate::call::Call;
-use crate::jobs::privileges;
+use crate::jobs::{operator_paths, privileges};
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::project::values_path;
 use pannier_model::{Job, JobKey};
@@ -20,8 +20,12 @@ pub(super) struct Permissions<'a> {
     /// What each changed job needs.
     capability: Capability,
     is_dry_run: bool,
+    /// The caller may make no release of this kind, and only plans one for others.
+    is_reviewer: bool,
     /// The rights that a dry run lacks.
     pub warnings: BTreeSet<String>,
+    /// The errors that these would cause in the real run. A reviewer has none.
+    pub denials: BTreeSet<String>,
 }
 
 /// `job revert` of a project's main job also restores and stops its other jobs.
@@ -35,7 +39,7 @@ pub(crate) fn require_for_revert(call: &Call, state: &State, key: &JobKey, versi
 impl<'a> Permissions<'a> {
     fn new(call: &Call, state: &'a State, capability: Capability, is_dry_run: bool) -> Self {
         let principal = ownership::with_project_jobs(state, call.principal.clone());
-        Self { state, principal, capability, is_dry_run, warnings: BTreeSet::new() }
+        Self { state, principal, capability, is_dry_run, is_reviewer: false, warnings: BTreeSet::new(), denials: BTreeSet::new() }
     }
 
     /// Checks the right for this kind of request, before any work is done for it.
@@ -48,7 +52,7 @@ impl<'a> Permissions<'a> {
             ReleaseRequest { start: Some(_), .. } if allows(Capability::AllocLifecycle) => Capability::AllocLifecycle,
             _ => Capability::RegisterJob,
         };
-        let mut permissions = Self::new(call, state, capability, request.dry_run);
+        let mut permissions = Self { is_reviewer: !allows(capability), ..Self::new(call, state, capability, request.dry_run) };
         // A value that no service uses changes only a variable.
         if has_files || request.values.is_none() {
             permissions.check_job(capability, key)?;
@@ -77,7 +81,7 @@ impl<'a> Permissions<'a> {
         if may_compare { Ok(()) } else { Err(ApiError::denied(Capability::RegisterJob, resource)) }
     }
 
-    /// Whether the caller has a right that only a real run needs. In a dry run, a missing one is a warning.
+    /// Whether the caller has a right that only a real run needs. A dry run notes a missing one, and goes on.
     pub fn check(&mut self, capability: Capability, resource: Resource<'_>) -> Result<bool, ApiError> {
         if authorize(&self.principal, capability, resource) {
             return Ok(true);
@@ -87,6 +91,9 @@ impl<'a> Permissions<'a> {
             return Err(denial);
         }
         self.warnings.insert(format!("applying this needs {}", denial.missing_capability.unwrap_or_default()));
+        if !self.is_reviewer {
+            self.denials.insert(denial.message);
+        }
         Ok(false)
     }
 
@@ -115,6 +122,9 @@ impl<'a> Permissions<'a> {
         }
         for variable in &plan.writes.variables {
             self.check(Capability::VariablesWrite, Resource::Variable { namespace, path: &variable.path })?;
+            if deployed.variables.get(&variable.path).is_none_or(|stored| stored.items != variable.items) {
+                operator_paths::require_for_variable(&self.principal, self.state, namespace, &variable.path)?;
+            }
         }
         Ok(())
     }

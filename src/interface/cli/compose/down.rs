@@ -17,6 +17,7 @@ use pannier_compose::Project;
 use pannier_model::Job;
 use pannier_model::container::ONE_OFF_KEY;
 use pannier_model::pushed_image::short_name;
+use pannier_model::volume::Generation;
 use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::volume::HostVolume;
 
@@ -345,15 +346,21 @@ fn foreign_job<'a>(project: &DeployedProject, jobs: &'a [String]) -> Option<&'a 
     jobs.iter().find(|id| project.job(id.split('/').next().unwrap_or_default()).is_none())
 }
 
-/// The name without the index of a replica.
+/// The name without the index of a replica, and without the number of a renewal.
 pub fn declared_name(volume: &HostVolume) -> &str {
-    volume.name.split('[').next().unwrap_or_default()
+    Generation::of(&volume.name).first
+}
+
+/// Like [`declared_name`], for the request of a job.
+fn requested_name(request: &Value) -> Option<&str> {
+    request["Source"].as_str().map(|source| Generation::of(source).first)
 }
 
 /// The services that mount a volume.
 pub fn users_of(project: &DeployedProject, volume: &str) -> Vec<String> {
-    let uses =
-        |group: &&Value| group["Volumes"].as_object().is_some_and(|requests| requests.values().any(|request| request["Source"] == volume));
+    let uses = |group: &&Value| {
+        group["Volumes"].as_object().is_some_and(|requests| requests.values().any(|request| requested_name(request) == Some(volume)))
+    };
     project.groups().filter(uses).map(|group| name_of(group).to_owned()).collect()
 }
 
@@ -382,8 +389,7 @@ fn is_bind(project: &str, from_file: Option<&Project>, name: &str) -> bool {
 
 /// The volumes that the project creates. The file knows them even after its stopped job was collected.
 pub async fn own_volumes(client: &Client, project: &DeployedProject, from_file: Option<&Project>) -> Result<Vec<HostVolume>, ClientError> {
-    let mut names: Vec<&str> =
-        project.volume_requests().filter(|request| request["Create"] == true).filter_map(|request| request["Source"].as_str()).collect();
+    let mut names: Vec<&str> = project.volume_requests().filter(|request| request["Create"] == true).filter_map(requested_name).collect();
     for volume in from_file.iter().flat_map(|file| &file.volumes) {
         names.retain(|name| *name != volume.name);
         names.extend((!volume.is_external).then_some(volume.name.as_str()));

@@ -90,18 +90,27 @@ impl ProjectFlags {
         Self { files: vec![file.into()], input: text.into(), ..Self::default() }
     }
 
-    /// The project without its binds, so not for a job. `services` must exist, and are active whatever their profiles say. Afterwards,
-    /// [`Self::options`] has the variables that the cluster keeps.
+    /// The project without its binds, so not for a job. It has the named `services`, which must exist, and those that they depend on.
+    /// Afterwards, [`Self::options`] has the variables that the cluster keeps.
     pub async fn outline(&self, client: &Client, services: &[String]) -> anyhow::Result<Project> {
-        let outline = Box::pin(self.read_outline(client, services)).await;
+        self.read_without_binds(client, services, false).await
+    }
+
+    /// Like [`Self::outline`], with all active services. No problem of a service keeps a command from the containers that exist.
+    async fn listing(&self, client: &Client, services: &[String]) -> anyhow::Result<Project> {
+        self.read_without_binds(client, services, true).await
+    }
+
+    async fn read_without_binds(&self, client: &Client, services: &[String], only_lists: bool) -> anyhow::Result<Project> {
+        let outline = Box::pin(self.read_outline(client, services, only_lists)).await;
         // Few projects name files beside their directory, so the agent is only asked after a failure.
         if outline.is_err() && Box::pin(super::operator_shell::detect(client)).await {
-            return Box::pin(self.read_outline(client, services)).await;
+            return Box::pin(self.read_outline(client, services, only_lists)).await;
         }
         outline
     }
 
-    async fn read_outline(&self, client: &Client, services: &[String]) -> anyhow::Result<Project> {
+    async fn read_outline(&self, client: &Client, services: &[String], only_lists: bool) -> anyhow::Result<Project> {
         // A build needs no cluster, and a token may lack the right. A change of the project reads the variables again.
         let mut unread = None;
         if let Some(name) = pannier_compose::project_name(&self.options(services)?) {
@@ -111,8 +120,8 @@ impl ProjectFlags {
             }
         }
         // Without an agent, the command does not get to its next load.
-        let project =
-            read(&Options { skips_binds: true, skips_validation: unread.is_none(), ..self.options(services)? }).inspect_err(|_| {
+        let project = read(&Options { skips_binds: true, skips_validation: unread.is_none(), only_lists, ..self.options(services)? })
+            .inspect_err(|_| {
                 unread.iter().for_each(|error| {
                     note(&format!("warning: the variables that the cluster may have for the project cannot be read: {error}"));
                 });
@@ -145,7 +154,7 @@ impl ProjectFlags {
         if let Some(name) = self.given_name() {
             return Ok((name, None));
         }
-        let project = Box::pin(self.outline(&connection.open()?.client, &[])).await.context(UNKNOWN_NAME)?;
+        let project = Box::pin(self.listing(&connection.open()?.client, &[])).await.context(UNKNOWN_NAME)?;
         Ok((project.name.clone(), Some(project)))
     }
 
@@ -158,10 +167,10 @@ impl ProjectFlags {
             return Ok((name, None));
         }
         let client = connection.open()?.client;
-        let mut project = Box::pin(self.outline(&client, &[])).await.context(UNKNOWN_NAME)?;
+        let mut project = Box::pin(self.listing(&client, &[])).await.context(UNKNOWN_NAME)?;
         let inactive: Vec<String> = named.iter().filter(|name| project.inactive_services.contains(name)).cloned().collect();
         if !inactive.is_empty() {
-            project = Box::pin(self.outline(&client, &inactive)).await?;
+            project = Box::pin(self.listing(&client, &inactive)).await?;
         }
         Ok((project.name.clone(), Some(project)))
     }

@@ -1,6 +1,7 @@
 //! Ctrl-C during `up`: the first one ends the wait, and only the second one ends a change or its rollback.
 
 use anyhow::Context as _;
+use futures_util::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::output::note;
@@ -9,12 +10,18 @@ use crate::output::note;
 #[derive(Default)]
 pub struct Interrupts {
     signal: Option<Signal>,
+    termination: Option<Signal>,
     count: u32,
 }
 
 impl Interrupts {
     pub fn listen() -> anyhow::Result<Self> {
-        Ok(Self { signal: Some(signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?), count: 0 })
+        Ok(Self { signal: Some(signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?), ..Self::default() })
+    }
+
+    /// SIGTERM counts as Ctrl-C, because a service manager stops a command with it.
+    pub fn listen_in_foreground() -> anyhow::Result<Self> {
+        Ok(Self { termination: Some(signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?), ..Self::listen()? })
     }
 
     pub fn has_any(&self) -> bool {
@@ -39,9 +46,11 @@ impl Interrupts {
 
     async fn until_next<T>(&mut self, work: impl Future<Output = T> + Unpin) -> Option<T> {
         let Some(signal) = &mut self.signal else { return Some(work.await) };
+        let terminated = OptionFuture::from(self.termination.as_mut().map(Signal::recv));
         let result = tokio::select! {
             biased;
             _ = signal.recv() => None,
+            Some(_) = terminated => None,
             result = work => Some(result),
         };
         self.count += u32::from(result.is_none());

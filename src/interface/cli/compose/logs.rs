@@ -6,6 +6,7 @@ use clap::Args;
 use futures_util::future::try_join_all;
 
 use super::ProjectFlags;
+use super::attach::have_finished;
 use super::deployed::{DeployedProject, is_on, number};
 use super::log_follower::{Backlog, INTERVAL, LogFollower};
 use super::names::log_name;
@@ -38,7 +39,7 @@ pub struct LogsArgs {
     /// Only these services
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Keep printing new lines, also those of containers that start later
+    /// Keep printing new lines until the services have ended, also those of containers that start later
     #[arg(short = 'f', long)]
     follow: bool,
     /// Begin this number of lines before the end
@@ -79,9 +80,12 @@ impl LogsArgs {
     pub async fn run(self) -> Outcome {
         let name = self.project.bare_name()?;
         let session = self.connection.open()?.or_local_view(Scope::Overview).await;
-        let has_layout = self.timestamps || self.no_log_prefix;
-        if self.since.is_some() || self.until.is_some() || (self.follow && has_layout && self.index.is_none()) {
+        if self.since.is_some() || self.until.is_some() {
             Box::pin(self.search(&session, &name)).await?;
+            return Ok(Exit::Ok);
+        }
+        if DeployedProject::find(&session.client, &name).await?.jobs.is_empty() && self.project.name_without_files()?.is_none() {
+            note(&format!("The project {name:?} has no containers; `pannier compose up` starts it."));
             return Ok(Exit::Ok);
         }
         let project = DeployedProject::require(&session.client, &name, &self.services).await?;
@@ -98,7 +102,8 @@ impl LogsArgs {
         }
         if self.follow {
             let follower = LogFollower { session: &session, project: &project, services: &self.services, index: self.index, node, layout };
-            Box::pin(follower.until(|_| Backlog::Tail(self.tail), Box::pin(until_down(&session.client, &project)))).await?;
+            let ending = Box::pin(until_finished(&session.client, &project, &self.services));
+            Box::pin(follower.until(|_| Backlog::Tail(self.tail), ending)).await?;
         } else {
             print_sorted(&session, &project, &containers, self.tail, layout).await?;
         }
@@ -156,6 +161,17 @@ pub async fn follow(session: &Session, project: &DeployedProject, services: &[St
     let follower =
         LogFollower { session, project, services, index: None, node: None, layout: Layout { has_names: true, has_times: false } };
     Box::pin(follower.until(|_| Backlog::Tail(from), Box::pin(until_down(&session.client, project)))).await
+}
+
+/// Waits until the containers of `services`, or of all, have ended. A service with a schedule only ends with its project.
+async fn until_finished(client: &Client, project: &DeployedProject, services: &[String]) -> anyhow::Result<()> {
+    if services.iter().any(|service| project.scheduled_job(service).is_some()) {
+        return until_down(client, project).await;
+    }
+    while !have_finished(client, project, &retry(|| project.containers(client, services)).await?).await {
+        tokio::time::sleep(INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Waits until the project's jobs and all their containers have ended.

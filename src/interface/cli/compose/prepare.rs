@@ -184,7 +184,9 @@ pub async fn convert(
             };
             jobs.push((parsed.job.clone(), registration_of(&parsed, jobspec.text, client)));
         }
-        if options.target.operator_node.is_some() && Box::pin(target::lacks_operator_rights(client, &jobs)).await {
+        let acts_as_root = options.target.operator_node.is_some() || options.target.grants_privileges;
+        if acts_as_root && Box::pin(target::lacks_operator_rights(client, &jobs)).await {
+            options.target.grants_privileges = false;
             options.target.operator_node = None;
             continue;
         }
@@ -231,6 +233,19 @@ pub async fn refuse_live_copy(
     let mut plan = release::dry_run(client, &project.name, trial).await?;
     plan.refusals.retain(|refusal| refusal.code == RefusalCode::DirectoryInUse);
     release::plan::require_accepted(&plan)
+}
+
+/// Fails if the cluster would refuse this change of a deployed project. Nothing is pushed.
+pub async fn require_accepted(client: &Client, name: &str, options: &Options, request: &Request) -> anyhow::Result<()> {
+    let before = DeployedProject::find(client, name).await?;
+    if before.jobs.is_empty() {
+        return Ok(());
+    }
+    let target = Box::pin(target::discover(client, &before, &before.models()?)).await?;
+    let mut options = Options { target, ..options.clone() };
+    let (project, jobs) = Box::pin(convert(client, &before, &mut options, BindFiles::Compare)).await?;
+    let trial = request.release(&project, jobs, &BTreeSet::new());
+    release::plan::require_accepted(&release::dry_run(client, name, trial).await?)
 }
 
 pub fn registration(jobspec: Jobspec, client: &Client) -> anyhow::Result<JobRegisterRequest> {
@@ -300,6 +315,7 @@ pub async fn from_files(client: &Client, outline: &Project, options: &mut Option
     }
     flags::print_warnings(&project);
     summary::hint_at_docker_volumes(&project, &options.target);
+    Box::pin(super::network_users::warn_of_unused(client, &project)).await?;
     Ok(Prepared { project, release, before, containers })
 }
 

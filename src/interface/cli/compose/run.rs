@@ -165,6 +165,9 @@ impl RunArgs {
                 outcome
             }
         };
+        if self.rm == 0 && !self.detach && outcome.is_ok() {
+            note("The container is removed with its own files, as with --rm.");
+        }
         if !(self.detach && matches!(outcome, Ok(Exit::Ok)))
             && let Some(Err(error)) = interrupts.until_second(Box::pin(temporary_job::remove(&session.client, &id))).await
         {

@@ -32,6 +32,21 @@ pub fn hint_at_docker_volumes(project: &Project, target: &Target) {
     }
 }
 
+/// Tells a dry run which binds cannot be the paths that they name.
+pub fn print_substitutes(project: &Project) {
+    let mut lines = BTreeSet::new();
+    for Storage { source, kind, .. } in &project.storage {
+        match kind {
+            StorageKind::Path(_) => {}
+            StorageKind::Volume { name, .. } => {
+                _ = lines.insert(format!("{source} is not mounted itself: the volume {name} takes its place."))
+            }
+            StorageKind::Copy => _ = lines.insert(format!("{source} is not mounted itself: the container gets a copy.")),
+        }
+    }
+    lines.iter().for_each(|line| note(&printable(line)));
+}
+
 /// The running containers of other projects in the project's external networks.
 pub async fn neighbours(client: &Client, project: &Project) -> Result<Vec<AllocationListStub>, ClientError> {
     let mut rows = Vec::new();

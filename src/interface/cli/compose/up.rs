@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::attach::{self, Ending};
-use super::build::BuildFlags;
+use super::attach::{self, Attachment, Ending};
+use super::build::{self, BuildFlags};
 use super::deployed::{DeployedProject, is_running};
 use super::interrupts::Interrupts;
 use super::prepare::{self, Prepared, Request};
 use super::release::{self, Goal, Need, Release, plan};
 use super::replacement::Replacement;
 use super::watch::{self, WatchArgs};
-use super::{ProjectFlags, containers, docker_name, flags, ps, summary, target};
+use super::{ProjectFlags, docker_name, flags, ps, summary, target};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::{note, print_json};
@@ -26,7 +26,7 @@ use pannier_wire::types::status::{Recreation, ServiceAction};
 The command waits until the services have started, and prints their addresses. Without -d, it then follows their logs.
 If a service fails to start, or at Ctrl-C before all have started, the cluster goes back to what it ran before.
 It also does so if an updated service fails soon after its start; --wait waits for that verdict.
-Volumes are kept. Later, Ctrl-C ends only the command: the services run until `pannier compose down`.
+Volumes are kept. While it follows the logs, Ctrl-C and SIGTERM stop the services, as in Docker.
 
 Examples:
   pannier compose up
@@ -75,7 +75,7 @@ pub struct UpArgs {
     /// Kill a container after this time when the command stops it; an update uses `stop_grace_period`. Also -t with a number
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u32>,
-    /// Replace the containers; if they have anonymous volumes, fail and print the commands that delete those
+    /// Replace the containers, and give their mounts without a source new volumes; the old ones are kept
     #[arg(short = 'V', long, conflicts_with = "no_recreate")]
     renew_anon_volumes: bool,
     /// Then apply changes of the files, like `watch`
@@ -158,6 +158,11 @@ impl<'a> Update<'a> {
         let client = &self.session.client;
         let preparing = Box::pin(prepare::from_files(client, &self.outline, &mut self.options, &self.request));
         let Some(prepared) = interrupts.until_first(preparing).await.transpose()? else { return Ok(None) };
+        // `--watch` applies the files again.
+        self.options.renewed_services.clear();
+        if self.request.only_creates {
+            note("A created container gets its node, its ID and its files when it starts.");
+        }
         let checking = Box::pin(self.replacement.check(client, &prepared));
         let Some(()) = interrupts.until_first(checking).await.transpose()? else { return Ok(None) };
         let Prepared { project, release: request, before, containers } = prepared;
@@ -191,14 +196,23 @@ impl<'a> Update<'a> {
         goal
     }
 
-    async fn show_plan(&mut self, builds_all: bool, json: bool) -> Outcome {
+    /// A push moves the name of an image, so a release that the cluster would refuse builds nothing.
+    async fn provide_images(&self, images: &BuildFlags) -> anyhow::Result<()> {
+        let (client, selected) = (&self.session.client, self.request.selected(&self.outline));
+        let services = Box::pin(images.services_to_build(client, &self.outline, &selected, false)).await?;
+        if !services.is_empty() {
+            Box::pin(prepare::require_accepted(client, &self.outline.name, &self.options, &self.request)).await?;
+        }
+        Box::pin(build::build(self.session, &services.iter().collect::<Vec<_>>(), &[])).await
+    }
+
+    async fn show_plan(&mut self, images: &BuildFlags, json: bool) -> Outcome {
         let client = &self.session.client;
+        Box::pin(images.show_builds(client, &self.outline, &self.request.selected(&self.outline))).await?;
         self.request.is_dry_run = true;
         let prepared = Box::pin(prepare::from_files(client, &self.outline, &mut self.options, &self.request)).await?;
-        if builds_all || self.request.pull.may_renew(&self.outline) {
-            note("A dry run builds and pulls no image. A new image would also replace its services.");
-        }
         Box::pin(self.replacement.check(client, &prepared)).await?;
+        summary::print_substitutes(&prepared.project);
         plan::show(&release::dry_run(client, &self.outline.name, prepared.release).await?, json, self.session.style)
     }
 }
@@ -242,6 +256,7 @@ impl UpArgs {
         if self.renew_anon_volumes {
             let named = Request { skips_dependencies: self.no_deps || !self.always_recreate_deps, ..update.request.clone() };
             update.replacement.renewed = named.selected(&update.outline).into_iter().collect();
+            update.options.renewed_services.clone_from(&update.replacement.renewed);
             update.request.recreation = Recreation::Named;
         }
         update.replacement.timeout = self.timeout;
@@ -252,22 +267,32 @@ impl UpArgs {
         update.request.needs_health = self.wait;
         update.request.skips_rollback = self.no_rollback || aborts;
         update.options.awaits_ends = aborts;
-        let (selected, mut interrupts) = (update.request.selected(&update.outline), Interrupts::listen()?);
+        let selected = update.request.selected(&update.outline);
+        let mut interrupts = if is_detached { Interrupts::listen()? } else { Interrupts::listen_in_foreground()? };
         let services: Vec<String> = selected.iter().cloned().collect();
+        let named = if self.change.services.is_empty() { &services } else { &self.change.services };
         if self.watch {
             watch::require_rules(&update.outline, &services)?;
         }
         if self.dry_run {
-            let showing = Box::pin(update.show_plan(self.change.images.build, self.json));
+            let showing = Box::pin(update.show_plan(&self.change.images, self.json));
             return interrupts.until_first(showing).await.unwrap_or(Ok(Exit::Interrupted));
         }
-        let building = Box::pin(self.change.images.provide_images(&session, &update.outline, &selected));
+        let building = Box::pin(update.provide_images(&self.change.images));
         if interrupts.until_first(building).await.transpose()?.is_none() {
             return Ok(Exit::Interrupted);
         }
         let Some(Updated { deployed, containers: rows, earlier, observed, is_waiting }) = Box::pin(update.apply(&mut interrupts)).await?
         else {
             return Ok(Exit::Interrupted);
+        };
+        let attachment = Attachment {
+            session: &session,
+            project: &deployed,
+            services: if aborts { &services } else { named },
+            shown: self.output.shown(&services, named),
+            layout: self.output.layout(),
+            stop_timeout: self.timeout,
         };
         let show = async {
             if self.json {
@@ -283,18 +308,9 @@ impl UpArgs {
                 return Ok(Exit::Ok);
             }
             if !aborts && !docker_name::is_active() {
-                note("\nFollowing the logs. After Ctrl-C the services go on; `pannier compose down` stops them.");
+                note("\nFollowing the logs. Ctrl-C stops the services; `up -d` leaves them running.");
             }
-            let following = attach::follow(
-                &session,
-                &deployed,
-                &services,
-                ending,
-                self.exit_code_from.as_deref(),
-                self.timeout,
-                &self.output,
-                &earlier,
-            );
+            let following = attachment.follow(ending, self.exit_code_from.as_deref(), &earlier);
             let observing = async {
                 if let Some(mut release) = observed {
                     release.report_rollback(&session).await?;
@@ -316,12 +332,8 @@ impl UpArgs {
         if let Some(outcome) = interrupts.until_first(Box::pin(show)).await {
             return outcome;
         }
-        if !is_detached && (aborts || docker_name::is_active()) {
-            let rows = deployed.existing(&session.client, &services).await?;
-            interrupts
-                .until_second(Box::pin(containers::stop_in_order(&session.client, &deployed, &rows, self.timeout)))
-                .await
-                .transpose()?;
+        if !is_detached {
+            interrupts.until_second(Box::pin(attachment.stop())).await.transpose()?;
         }
         Ok(Exit::Interrupted)
     }
@@ -340,7 +352,7 @@ impl CreateArgs {
         let session = self.change.connection.open()?;
         let mut update = Box::pin(self.change.update(&session)).await?;
         update.request.only_creates = true;
-        Box::pin(self.change.images.provide_images(&session, &update.outline, &update.request.selected(&update.outline))).await?;
+        Box::pin(update.provide_images(&self.change.images)).await?;
         Box::pin(update.apply(&mut Interrupts::default())).await?;
         Ok(Exit::Ok)
     }

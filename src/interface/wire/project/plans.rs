@@ -39,14 +39,16 @@ impl ReleasePlan {
 impl From<&Note> for PlanNote {
     fn from(note: &Note) -> Self {
         let code = match note {
-            Note::TakenOver { .. } | Note::ScheduleTakenOver { .. } => NoteCode::TakenOver,
             Note::Orphans(_) => NoteCode::Orphans,
             Note::Retry => NoteCode::Retry,
             Note::StaysStopped(_) => NoteCode::StaysStopped,
             Note::ValueInFiles(_) => NoteCode::ValueInFiles,
             Note::ValuesGoBack(_) => NoteCode::ValuesGoBack,
             Note::StepUndone(_) => NoteCode::StepUndone,
+            Note::StepFinished(_) => NoteCode::StepFinished,
+            Note::StopsFirst(_) => NoteCode::StopsFirst,
             Note::Waits(_) => NoteCode::Waits,
+            Note::KeepsPort(_) | Note::NoSparePort(_) | Note::RestartsInPlace { .. } => NoteCode::Network,
         };
         Self { code, message: note.to_string() }
     }
@@ -56,7 +58,7 @@ impl From<&Refusal> for PlanRefusal {
     fn from(refusal: &Refusal) -> Self {
         let code = match refusal {
             Refusal::OtherVolume { .. } => RefusalCode::Volume,
-            Refusal::PortCycle(_) | Refusal::SharedPort { .. } => RefusalCode::Ports,
+            Refusal::PortCycle(_) | Refusal::SharedPort { .. } | Refusal::ShortRange { .. } => RefusalCode::Ports,
             Refusal::AlreadyBack(_) => RefusalCode::AlreadyBack,
             Refusal::DirectoryInUse(_) => RefusalCode::DirectoryInUse,
             _ => RefusalCode::Invalid,

@@ -428,8 +428,12 @@ words! {
         Retry = "retry",
         StaysStopped = "stays-stopped",
         ValueInFiles = "value-in-files",
+        ValuesGoBack = "values-go-back",
         StepUndone = "step-undone",
         Waits = "waits",
+        StepFinished = "step-finished",
+        StopsFirst = "stops-first",
+        Network = "network",
     }
 }
 

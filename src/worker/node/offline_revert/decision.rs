@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use super::record::Phase;
 use crate::alloc_runner::AllocView;
 use crate::ephemeral_disk;
-use pannier_model::node_revert::may_have_upgraded_data;
 use pannier_model::policy::HealthCheck;
+use pannier_model::sparing::{Run, spared_groups};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, Job, StopReason, TaskGroup, Text};
 use pannier_rpc::Assignment;
 
@@ -62,9 +62,12 @@ impl Member {
         self.phase.is_none() && !self.row().is_server_terminal()
     }
 
-    /// Whether it works with another image on the data of `old`, which may no longer suit the old image.
-    fn keeps_data_of(&self, old: &Member) -> bool {
-        let Some((own_group, old_group)) = self.group().zip(old.group()) else { return false };
+    /// `None` if it has not started, or has failed.
+    fn run(&self) -> Option<Run<'_>> {
+        if self.outcome() == Some(false) {
+            return None;
+        }
+        let own_group = self.group()?;
         // The servers' row lacks what has happened since it was sent.
         let mut row = self.row().clone();
         row.task_states = self.view.task_states.clone().into_iter().collect();
@@ -74,7 +77,7 @@ impl Member {
                 row.endpoints.digests.push((task.name.clone(), digest.clone()));
             }
         }
-        self.outcome() != Some(false) && may_have_upgraded_data(&row, self.job(), old.job(), old_group)
+        Run::of(&row, self.job())
     }
 
     /// Whether the allocation has succeeded or failed. `None` while that is open.
@@ -179,23 +182,22 @@ pub(super) fn decide(members: &[Member], is_offline: bool) -> Decision {
 
 /// All changed groups go back together, except for the spared ones and the added groups that these need.
 fn after_failure(changes: &[Change<'_>], added: &[&Member]) -> Decision {
-    let mut spared: Vec<&Member> = Vec::new();
+    let mut staying: Vec<&Text> = Vec::new();
     let mut reverted = Vec::new();
     for change in changes {
-        let mut candidates = change.wanted().into_iter().chain(added.iter().copied());
-        match candidates.find(|new| new.keeps_data_of(change.old)) {
-            Some(new) => spared.push(new),
-            None => reverted.push(change),
+        let runs: Vec<Run<'_>> = change.wanted().into_iter().chain(added.iter().copied()).filter_map(Member::run).collect();
+        let spared = spared_groups(change.old.job(), &runs);
+        if spared.iter().any(|kept| kept.replaces.is_some_and(|old| old.name == change.old.row().group)) {
+            staying.extend(spared.iter().map(|kept| &kept.group.name));
+        } else {
+            reverted.push(change);
         }
     }
     let mut abandon = Vec::new();
     for member in added {
-        let mut needs = spared.iter().copied().filter_map(Member::group).flat_map(|group| &group.depends_on);
-        let is_needed = needs.any(|needed| needed.group == member.row().group);
-        let is_spared = spared.iter().any(|other| other.row().id == member.row().id);
         // A step that is stopped halfway may damage data.
         let is_started_step = member.is_step() && member.view.has_started();
-        if !(is_needed || is_spared || is_started_step) {
+        if !staying.contains(&&member.row().group) && !is_started_step {
             abandon.push(member.row().id);
         }
     }

@@ -320,6 +320,20 @@ mod tests {
     }
 
     #[test]
+    fn root_grants_privileges_only_with_both_marks_and_where_the_node_agrees() {
+        let is_accepted = |marks: &[(&str, ConfigValue)], options: &DockerOptions| {
+            let wishes = [("privileged", ConfigValue::Bool(true)), ("cap_add", texts(&["sys_admin"]))];
+            let settings = settings(&[&wishes[..], marks].concat());
+            rejection(&settings, &options.for_container(settings.has_operator_privileges)).is_none()
+        };
+        let marks = [("operator_paths", ConfigValue::Bool(true)), ("operator_privileges", ConfigValue::Bool(true))];
+        assert!(is_accepted(&marks, &DockerOptions::default()));
+        assert!(!is_accepted(&marks[..1], &DockerOptions::default()));
+        assert!(!is_accepted(&marks[1..], &DockerOptions::default()));
+        assert!(!is_accepted(&marks, &DockerOptions { operator_privileges: false, ..DockerOptions::default() }));
+    }
+
+    #[test]
     fn a_seccomp_profile_needs_the_nodes_permission() {
         let settings = settings(&[("security_opt", texts(&[r#"seccomp={"defaultAction": "SCMP_ACT_LOG"}"#]))]);
         assert!(rejection(&settings, &DockerOptions::default()).unwrap().contains("allow_seccomp_profiles"));
