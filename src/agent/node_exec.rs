@@ -33,7 +33,9 @@ const END_OF_INPUT: Bytes = Bytes::from_static(b"\x04");
 pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) -> Result<ExecOutputs, NodeError> {
     let ExecRequest { alloc, task, command, has_terminal } = request;
     let terminal = has_terminal.then(WindowSize::default);
-    let copied = copied_as_root(&command);
+    // A replaced container may have mounts that its job has lost since.
+    let is_wanted = || node.allocation(alloc).is_some_and(|view| !view.assignment.allocation.is_server_terminal());
+    let copied = copied_as_root(&command).filter(|_| is_wanted());
     let request = exec::ExecRequest { argv: command, terminal, ..exec::ExecRequest::default() };
     match node.exec(alloc, task, request).await {
         Ok(session) => Ok(stream::unfold(Some(Relay::new(session, inputs)), next).boxed()),

@@ -45,7 +45,7 @@ fn commands_have_their_streams_from_start_to_end() {
     for run in 1..=2 {
         let output = project.ok(&["up", "--no-log-prefix", "report"]);
         assert_eq!(output.lines().filter(|line| line.parse::<u32>().is_ok()).count(), 3000, "run {run}");
-        assert!(output.ends_with("end\n"), "run {run}");
+        assert!(output.contains("\nend\n") && output.ends_with("exited with code 0\n"), "run {run}");
     }
 
     project.write(".env", "COLOUR=green\n");

@@ -99,7 +99,7 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     project.ok(&["up", "-d"]);
     assert!(!is_stopped() && has_secrets());
     write(&project, json!({"db": db, "renamed": nightly}));
-    project.ok(&["up", "-d"]);
+    project.ok(&["up", "-d", "--remove-orphans"]);
     assert!(is_stopped() && has_secrets(), "a rollback needs them");
     project.ok(&["down"]);
     project.ok(&["up", "-d"]);

@@ -320,7 +320,7 @@ fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
     succeeded(&crash::output(compose("two", &["up", "-d"]).env("CONTAINERS_STORAGE_CONF", &new_machine)));
     assert!(word().contains("WORD=two"));
     succeeded(&crash::output(&mut compose("", &["rollback"])));
-    succeeded(&crash::output(&mut compose("two", &["up", "-d", "--no-build"])));
+    succeeded(&crash::output(compose("two", &["up", "-d"]).env("CONTAINERS_STORAGE_CONF", &new_machine)));
     assert!(word().contains("WORD=one"));
     assert!(succeeded(&crash::output(&mut compose("two", &["run", "-T", "--build", "web", "/busybox", "env"]))).contains("WORD=two"));
     succeeded(&crash::output(&mut compose("two", &["up", "-d", "--build"])));

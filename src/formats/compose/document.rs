@@ -187,9 +187,7 @@ fn find(options: &Options, loader: &Loader<'_>, stored: &Variables) -> Option<Fi
         .collect();
     let trees: Vec<Node> = trees.into_iter().collect::<Option<_>>()?;
     let name = project_name(options, &trees, &variables, &directory, sources)?;
-    if env_files.is_empty() {
-        env_files.push(directory.join(DEFAULT_ENV_FILE));
-    }
+    env_files.push(directory.join(DEFAULT_ENV_FILE));
     Some(Files { name, directory, env_files, variables, trees: paths.into_iter().zip(trees).collect() })
 }
 

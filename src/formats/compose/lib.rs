@@ -144,8 +144,7 @@ fn load_and<T>(
     let project = document::read(options, &sources).map(|mut document| {
         options.one_off.iter().for_each(|one_off| one_off.apply(&mut document.root, &sources));
         options.preview.iter().for_each(|preview| preview.apply(&mut document.root, &sources));
-        let convert = || convert::project(&document, options, &sources);
-        let project = if options.only_lists { sources.silently(convert) } else { convert() };
+        let project = convert::project(&document, options, &sources);
         document::report_unused(options, &sources);
         (describe(&document, &project, &sources), project)
     });

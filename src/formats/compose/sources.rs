@@ -64,6 +64,17 @@ pub struct Sources {
     is_silent: Cell<bool>,
 }
 
+pub struct Silence<'a> {
+    is_silent: &'a Cell<bool>,
+    was_silent: bool,
+}
+
+impl Drop for Silence<'_> {
+    fn drop(&mut self) {
+        self.is_silent.set(self.was_silent);
+    }
+}
+
 impl Sources {
     pub fn new(working_directory: &Path, confinement: Option<Confinement>) -> Self {
         Self {
@@ -231,10 +242,13 @@ impl Sources {
 
     /// Drops the problems that `work` finds.
     pub fn silently<T>(&self, work: impl FnOnce() -> T) -> T {
-        let was_silent = self.is_silent.replace(true);
-        let result = work();
-        self.is_silent.set(was_silent);
-        result
+        let _silence = self.silence();
+        work()
+    }
+
+    /// Drops all problems while the result lives.
+    pub fn silence(&self) -> Silence<'_> {
+        Silence { is_silent: &self.is_silent, was_silent: self.is_silent.replace(true) }
     }
 
     pub fn report(&self, severity: Severity, place: Place, message: String, help: String) {

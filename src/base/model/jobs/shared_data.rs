@@ -18,17 +18,21 @@ pub fn is_shared(declared: Option<bool>, writers_with_image: u32) -> bool {
 }
 
 impl Job {
+    /// Whether the data is declared as shared. `None`: the file does not say.
+    pub fn declared_sharing(&self, source: &str) -> Option<bool> {
+        let is_listed = |key: &str| self.meta.get(key).is_some_and(|list| list.split(SEPARATOR).any(|name| name == source));
+        if is_listed(UNSHARED_KEY) { Some(false) } else { is_listed(SHARED_KEY).then_some(true) }
+    }
+
     /// Whether [`is_shared`] holds for one of the [`TaskGroup::written_data`] of this group.
     pub fn shares_data(&self, group: &TaskGroup, source: &str) -> bool {
-        let is_listed = |key: &str| self.meta.get(key).is_some_and(|list| list.split(SEPARATOR).any(|name| name == source));
-        let declared = if is_listed(UNSHARED_KEY) { Some(false) } else { is_listed(SHARED_KEY).then_some(true) };
         let has_one_for_each = group.volumes.values().any(|request| *request.source == *source && request.per_alloc);
         if has_one_for_each {
             return false;
         }
         let with_image = self.groups.iter().filter(|other| !other.run_once && images(other).eq(images(group)));
         let writers = with_image.filter(|other| other.written_data().any(|written| written == source));
-        is_shared(declared, writers.map(|writer| writer.count).fold(0, u32::saturating_add))
+        is_shared(self.declared_sharing(source), writers.map(|writer| writer.count).fold(0, u32::saturating_add))
     }
 }
 

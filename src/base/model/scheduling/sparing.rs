@@ -67,7 +67,10 @@ impl<'a> Run<'a> {
         let new = self.group;
         let is_successor = new.name == old.name || (earlier.group(&new.name).is_none() && new.takes_data_of(earlier, &old.name));
         let is_lasting = new.count > 0 && !new.run_once;
-        is_successor && is_lasting && self.has_other_image(earlier, old) && (self.has_image_volume || self.writes_unshared_data_of(old))
+        is_successor
+            && is_lasting
+            && self.has_other_image(earlier, old)
+            && (self.has_image_volume || self.writes_unshared_data_of(earlier, old))
     }
 
     /// Digests decide where both are known, because a tag can move, and one image can have two tags.
@@ -83,10 +86,12 @@ impl<'a> Run<'a> {
     }
 
     /// An old image finds nothing changed in a volume that it did not have.
-    fn writes_unshared_data_of(&self, old: &TaskGroup) -> bool {
+    fn writes_unshared_data_of(&self, earlier: &Job, old: &TaskGroup) -> bool {
         let is_volume_of = |group: &TaskGroup, source: &str| group.volumes.values().any(|request| *request.source == *source);
         let mut known = self.group.written_data().filter(|source| !is_volume_of(self.group, source) || is_volume_of(old, source));
-        known.any(|source| !self.job.shares_data(self.group, source))
+        // A second writer that only the newer version has proves nothing about the old image.
+        let was_shared = |source: &str| self.job.declared_sharing(source) == Some(true) || earlier.shares_data(old, source);
+        known.any(|source| !(was_shared(source) && self.job.shares_data(self.group, source)))
     }
 }
 

@@ -221,9 +221,9 @@ impl Draft<'_> {
     }
 }
 
-/// Whether a canary would write to a volume of which the old container is the only allowed writer, as when the volume becomes shared.
+/// Whether a canary would write to a volume of which an old container is the only allowed writer, as when the volume becomes shared.
 fn canary_lacks_volume(current: &Job, group: &TaskGroup) -> bool {
-    let old_requests = current.group(&group.name).into_iter().flat_map(|old| old.volumes.values());
+    let old_requests = current.groups.iter().filter(|old| !old.run_once).flat_map(|old| old.volumes.values());
     let mut exclusive = old_requests.filter(|request| request.writes() && request.access() == AccessMode::SingleWriter);
     group.update.as_ref().is_some_and(|update| update.canary > 0)
         && exclusive.any(|request| group.written_data().any(|source| *source == *request.source))

@@ -92,7 +92,7 @@ pub enum Note {
     StepUndone(Text),
     #[error("The service {0:?} has finished, and does not run again without a change; `pannier compose up {0}` runs it.")]
     StepFinished(Text),
-    #[error("The service {0:?} stops before its new container starts, because the old one has a volume for itself.")]
+    #[error("The service {0:?} stops before its new container starts, because an old container has a volume for itself.")]
     StopsFirst(Text),
     #[error("The release has to wait, because {0}.")]
     Waits(RunningStep),

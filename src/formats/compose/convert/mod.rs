@@ -172,6 +172,8 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
         home: binds::Home::choose(&extension, document, options, defaults),
         variables: Rc::new(options.target.variables.clone()),
     };
+    // The declarations above are always checked, because they decide which volumes `down -v` deletes.
+    let _silence = options.only_lists.then(|| sources.silence());
     let services = graph::active(&all, &document.profiles, &options.services);
     if services.is_empty() && (all.is_empty() || !options.skips_binds) {
         let help = if all.is_empty() { "write them below `services`" } else { "choose a profile with --profile" };

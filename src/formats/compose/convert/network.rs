@@ -213,14 +213,18 @@ pub fn finish_ports(context: &Context<'_>, groups: &mut [Group<'_>]) {
     // Each user of a number, with the port and whether that has both protocols.
     let mut taken: BTreeMap<u16, Vec<(String, Port, bool)>> = BTreeMap::new();
     let mut shared = BTreeSet::new();
-    for group in groups.iter().filter(|group| group.is_selected && group.count > 0) {
+    let is_selected = |name: &String| groups.iter().any(|group| group.service.name == *name && group.is_selected);
+    for group in groups.iter().filter(|group| group.count > 0) {
         let name = &group.service.name;
         for (number, port) in group.service.ports.iter().filter_map(|port| Some((port.published?, port))) {
             let (users, is_both) = (taken.entry(number).or_default(), port.is_both || group.is_earlier);
             let has_address = |other: &Port| is_everywhere(other) || is_everywhere(port) || other.address == port.address;
             let has_protocol = |other: &Port, has_both: bool| has_both || is_both || other.is_udp == port.is_udp;
-            if let Some((other, ..)) =
-                users.iter().find(|(user, other, both)| user != name && has_address(other) && has_protocol(other, *both))
+            if !group.is_selected {
+                // Its problems are not reported.
+            } else if let Some((other, ..)) = users
+                .iter()
+                .find(|(user, other, both)| user != name && is_selected(user) && has_address(other) && has_protocol(other, *both))
             {
                 context.sources.error(group.place, format!("{other:?} and {name:?} both publish the port {number}"), "change one of them");
             } else if group.count > 1 && !group.service.is_spread {

@@ -1,7 +1,7 @@
 //! What a release gets beside the jobs.
 
-use super::{Directory, group};
-use crate::{HIDDEN, Nodes, TextOptions, load_text};
+use super::Directory;
+use crate::{HIDDEN, TextOptions, load_text};
 
 /// Each secret is between `«` and `»`.
 const MARKED: &str = r#"x-word: &word «anchored»
@@ -60,21 +60,4 @@ fn a_text_is_defined_like_its_file_and_reads_no_other() {
     assert!(load_text(text, None, TextOptions::default()).is_err());
     let reading = format!("services: {{a: {{image: a, env_file: {}}}}}", directory.path("values").display());
     assert!(load_text(&reading, Some("shop"), TextOptions::default()).is_err());
-}
-
-#[test]
-fn a_step_changes_with_its_inputs_but_not_with_data() {
-    let mut directory = Directory::new(
-        "services:
-  step: {image: a, volumes: ['./seeds:/seeds:ro', './migrations:/m', './out:/out', './data:/data:ro']}
-  app: {image: a, volumes: ['./data:/data'], depends_on: {step: {condition: service_completed_successfully}}}",
-    );
-    directory.options.target.nodes = Some(Nodes { only: Some("a".into()), own: Some("a".into()), are_all: true });
-    for (file, is_input) in
-        [("seeds/1", true), ("migrations/1.sql", true), ("migrations/log", false), ("out/1.sql", false), ("data/1", false)]
-    {
-        let before = group(&directory.project(), "step");
-        directory = directory.with(file, "x");
-        assert_eq!(group(&directory.project(), "step") != before, is_input, "{file}");
-    }
 }

@@ -13,7 +13,8 @@ fn a_selection_has_no_problems_of_other_services_and_the_groups_of_the_whole() {
       migrate: {image: app, depends_on: [db]}
       web: {image: app, ports: ['80:80'], depends_on: {migrate: {condition: service_completed_successfully}}}\n";
     let whole = Directory::new(valid).project();
-    let other = "      debug: {image: app, ports: ['80:80'], volumes: ['a:b:c:d'], depends_on: [typo], network_mode: 'container:x', colour: red}";
+    let other =
+        "      debug: {image: app, ports: ['80:80'], volumes: ['a:b:c:d'], depends_on: [typo], network_mode: 'container:x', colour: red}";
     let mut directory = Directory::new(&format!("{valid}{other}"));
     assert_eq!(directory.errors().len(), 4);
     for (named, selected) in [("web", &["db", "migrate", "web"][..]), ("migrate", &["db", "migrate"])] {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::call::Call;
 use crate::volumes::renames;
+use pannier_model::volume::Generation;
 use pannier_model::{Job, Text};
 use pannier_releases::{Change, DataDestination, DataMove, Deployed, Files, Plan, Refusal, Submission, data_moves, stands_for_bind};
 use pannier_state::State;
@@ -35,6 +36,7 @@ pub(super) fn check(call: &Call, state: &State, deployed: &Deployed, submission:
     shown.refusals = own.chain(others.map(PlanRefusal::from)).collect();
     if !submission.switches_volumes {
         shown.refusals.extend(plan.jobs.iter().flat_map(|job| outdated_volumes(state, deployed, job)));
+        shown.refusals.extend(plan.jobs.iter().flat_map(|job| earlier_generations(state, deployed, job)));
     }
 }
 
@@ -61,16 +63,35 @@ fn outdated_volumes(state: &State, deployed: &Deployed, job: &Job) -> Vec<PlanRe
     refusals
 }
 
+/// Refuses to return to the data from before a renewal. A conversion without a list of the volumes only knows those that a job names.
+fn earlier_generations(state: &State, deployed: &Deployed, job: &Job) -> Vec<PlanRefusal> {
+    if deployed.job(&job.key.id).is_some() {
+        return Vec::new();
+    }
+    let mut refusals = Vec::new();
+    for source in job.groups.iter().flat_map(|group| group.volumes.values()).map(|request| &request.source) {
+        let own = Generation::of(source);
+        let mut volumes = state.volumes_with_prefix(&job.key.namespace, own.first).filter(|volume| !volume.is_deleted());
+        if let Some(later) = volumes.find(|volume| Generation::of(&volume.name).is_renewal_of(own)) {
+            let message =
+                format!("the volume {source} is older than {}; `pannier volume delete` removes the one that you do not need", later.name);
+            refusals.push(PlanRefusal { code: RefusalCode::Volume, message });
+        }
+    }
+    refusals
+}
+
 /// Whether the project has had a volume that its files no longer name. A release of some services leaves none by that alone.
 fn leaves_volume(state: &State, deployed: &Deployed, files: &Files) -> bool {
     let written = files.jobs.iter().flat_map(|submitted| &submitted.job.groups);
-    let named: BTreeSet<&str> = written.flat_map(|group| group.volumes.values()).map(|request| &*request.source).collect();
+    let named: BTreeSet<&str> =
+        written.flat_map(|group| group.volumes.values()).map(|request| Generation::of(&request.source).first).collect();
     // The job of a project that is down is collected after a while. Only the names of its volumes are known then.
     if deployed.jobs.is_empty() && files.inactive.is_empty() {
         let volumes = state.volumes_with_prefix(&deployed.key.namespace, &format!("{}_", deployed.key.id));
         let mut names = volumes.filter(|volume| !volume.is_deleted()).filter_map(|volume| volume.name.split('[').next());
-        return names.any(|name| !named.contains(name));
+        return names.any(|name| !named.contains(Generation::of(name).first));
     }
     let active = deployed.jobs.iter().flat_map(|own| &own.job.groups).filter(|group| !files.inactive.contains(&group.name));
-    active.flat_map(|group| group.volumes.values()).any(|request| !named.contains(&*request.source))
+    active.flat_map(|group| group.volumes.values()).any(|request| !named.contains(Generation::of(&request.source).first))
 }

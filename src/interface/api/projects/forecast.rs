@@ -48,11 +48,12 @@ fn unplaced(call: &Call, state: &State, deployed: &Deployed, job: &Job) -> BTree
     call.api.server.plan_job_in(state, &job).failed
 }
 
-/// A release waits for a node that is away, and for the data of a volume.
+/// A release waits for a node of its project that is away, and for the data of a volume.
 fn awaits_node(state: &State, job: &Job) -> bool {
     let requests = job.groups.iter().flat_map(|group| group.volumes.values());
     let mut volumes = requests.flat_map(|request| state.volumes_for(&job.key.namespace, request));
-    volumes.any(|volume| volume.is_held) || state.nodes().any(|node| node.is_unreachable())
+    let is_away = |id| state.node(id).is_some_and(|node| node.is_unreachable());
+    volumes.any(|volume| volume.is_held || is_away(volume.node)) || state.allocations_of_job(&job.key).any(|row| is_away(row.node_id))
 }
 
 /// Whether the release may free ports or resources that a running service has. The scheduler need not see that in its first decision.

@@ -9,6 +9,7 @@ use crate::call::Call;
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_gitops::plan::PROJECT_KEY;
 use pannier_model::group::VolumeRequest;
+use pannier_model::volume::Generation;
 use pannier_model::{Job, JobKey, Text, Volume, VolumeId};
 use pannier_state::State;
 
@@ -108,7 +109,10 @@ impl<'a> Change<'a> {
     }
 
     fn replacement(&self, new: Use<'_>) -> Option<Replacement> {
-        let candidates = self.candidates(new.job);
+        let mut candidates = self.candidates(new.job);
+        // A renewal asks for an empty volume.
+        candidates
+            .retain(|old| uses(new.job).all(|own| !Generation::of(&own.request.source).is_renewal_of(Generation::of(&old.volume.name))));
         let names: BTreeSet<&str> = candidates.iter().map(|old| &*old.volume.name).collect();
         let fate = match names.len() {
             0 => return None,
@@ -121,8 +125,12 @@ impl<'a> Change<'a> {
         let advice = if new.job.meta.contains_key(PROJECT_KEY) { "declare the volume under `volumes` with" } else { "write" };
         let VolumeRequest { name, source, create, .. } = new.request;
         let verb = if *create { "creates" } else { "uses" };
-        let message =
+        let mut message =
             format!("volume {name:?}: {verb} the empty volume {source}; {names} {fate}. To go on with that data, {advice} {settings}");
+        let mut writers = candidates.iter().filter_map(|old| old.writer).map(|writer| writer.job);
+        if let Some(removed) = writers.find(|job| job.key != new.job.key && !job.stop) {
+            message += &format!("; the job {} has to give it up first", removed.key.id);
+        }
         Some(Replacement { volume: source.clone(), message })
     }
 

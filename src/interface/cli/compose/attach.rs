@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::bail;
 use clap::Args;
+use futures_util::future::{FutureExt as _, try_join_all};
 
 use super::containers::{self, POLL_INTERVAL};
 use super::control::{Selected, Selection};
@@ -19,8 +20,9 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{note, print};
 use crate::wait::retry;
 use pannier_client::Client;
+use pannier_compose::Project;
 use pannier_util::clock::Timestamp;
-use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::status::DesiredStatus;
 
@@ -47,8 +49,9 @@ pub struct OutputFlags {
 }
 
 impl OutputFlags {
-    pub fn named_services(&self) -> impl Iterator<Item = &String> {
-        self.attach.iter().chain(&self.no_attach)
+    /// The services that the flags need in the selection.
+    pub fn named_services<'a>(&'a self, project: &'a Project) -> impl Iterator<Item = &'a String> {
+        self.attach.iter().chain(self.no_attach.iter().filter(|name| !project.inactive_services.contains(name)))
     }
 
     /// The services whose output is shown. `selected` has the `named` ones and their dependencies.
@@ -156,13 +159,13 @@ impl Attachment<'_> {
 
     /// Stops the services, and prints their last output.
     pub async fn stop(&self) -> anyhow::Result<()> {
-        note("\nStopping the services. Another Ctrl-C leaves at once.");
+        note("\nStopping the services. Another Ctrl-C kills them.");
         let client = &self.session.client;
         let rows = retry(|| self.project.existing(client, self.services)).await?;
         let stopping = Box::pin(containers::stop_in_order(client, self.project, &rows, self.stop_timeout));
         // The services also stop if their output cannot be printed, as when Ctrl-C has ended a pipe.
         let (stopped_sender, stopped) = tokio::sync::oneshot::channel::<()>();
-        let printing = self.print_during(|_| Backlog::Tail(From::LastLines(0)), Box::pin(async { Ok(drop(stopped.await)) }));
+        let printing = self.print_during(|_| Backlog::Tail(From::LastLines(0)), Box::pin(stopped.map(anyhow::Ok)));
         let stopping = async {
             let result = stopping.await;
             drop(stopped_sender);
@@ -170,8 +173,15 @@ impl Attachment<'_> {
         };
         let (result, printed) = tokio::join!(stopping, Box::pin(printing));
         result?;
-        printed?;
+        printed.map(drop)?;
         ExitReports::of(&rows).print(self.project, &self.containers().await?)
+    }
+
+    pub async fn kill(&self) -> anyhow::Result<()> {
+        let rows = self.containers().await?;
+        let running = rows.iter().filter(|row| !has_ended(row));
+        try_join_all(running.map(|row| containers::control(&self.session.client, row, ControlAction::Stop, Some(0)))).await?;
+        Ok(())
     }
 
     async fn containers(&self) -> anyhow::Result<Vec<AllocationListStub>> {
@@ -253,7 +263,7 @@ pub async fn have_finished(client: &Client, project: &DeployedProject, container
     let is_replaced = |row: &&AllocationListStub| row.desired_status != DesiredStatus::Run && !project.is_step(&row.task_group);
     for row in containers.iter().filter(is_replaced) {
         let has_service =
-            |job: &JobDocument| !job.stop && job.task_groups.iter().any(|group| group.name == row.task_group && group.count > 0);
+            |job: &JobDocument| !job.stop && deployed::group(job.json(), &row.task_group).is_some_and(|group| group["Count"] != 0);
         if deployed::job(client, &row.job_id).await.ok().is_none_or(|job| job.as_ref().is_some_and(has_service)) {
             return false;
         }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 
 use super::deployed::DeployedProject;
-use super::image_nodes::{ImageNodes, Pulled, is_denied, pushed_ids};
+use super::image_nodes::{ImageNodes, Pulled, is_denied, pushed_images, pushed_names};
 use super::pull::{IS_PUSHED, Pull, defaults_of, has_registry, with_steps};
 use super::{ProjectFlags, flags, temporary_job};
 use crate::connection::{Connection, Session};
@@ -122,7 +122,7 @@ impl BuildFlags {
         let (client, names) = (&session.client, BTreeSet::from([service.to_owned()]));
         let Some(service) = Box::pin(self.services_to_build(client, project, &names, false)).await?.pop() else { return Ok(None) };
         let own_name = checked_name(&service.image)?;
-        if !pushed_ids(client).await?.contains_key(&own_name) {
+        if !pushed_names(client).await?.contains(&own_name) {
             Box::pin(build(session, &[&service], &[])).await?;
             return Ok(None);
         }
@@ -165,7 +165,8 @@ impl BuildFlags {
         let defaults = Box::pin(defaults_of(client, project, &deployed)).await?;
         let containers = deployed.existing(client, &[]).await?;
         let nodes = ImageNodes { client, containers: &containers, is_quiet: false };
-        let pushed = pushed_ids(client).await?;
+        let images = pushed_images(client).await?;
+        let pushed: BTreeSet<String> = images.iter().flat_map(|image| image.names.clone()).collect();
         let builder: OnceLock<Option<Builder>> = OnceLock::new();
         let (mut to_build, mut unbuilt) = (Vec::new(), Vec::new());
         for &service in &buildable {
@@ -173,12 +174,17 @@ impl BuildFlags {
             let is_pullable = has_registry(service, project, defaults);
             let needs_build = if self.build || (policy == PullPolicy::Build && !self.no_build) {
                 true
-            } else if let Some(id) = pushed.get(&short_name(&service.image)) {
+            } else if pushed.contains(&short_name(&service.image)) {
                 if is_pullable && matches!(policy, PullPolicy::Always | PullPolicy::Every(_)) {
                     note(&format!("warning: {} is not pulled: {IS_PUSHED}", service.image));
                 }
-                let lacks_image = |builder: &Builder| !builder.has_as(&service.image, id);
-                !self.no_build && can_be_built(service) && builder.get_or_init(preferred_builder).as_ref().is_some_and(lacks_image)
+                // An image that a rollback has undone, or that a colleague has replaced, is not deployed again unasked.
+                let known =
+                    images.iter().filter(|image| image.names.contains(&short_name(&service.image)) || image.jobs.contains(&service.job));
+                let ids: Vec<&str> = known.map(|image| image.id.as_str()).collect();
+                let lacks_image = |builder: &Builder| !builder.has_one_of(&service.image, &ids);
+                let find_builder = || preferred_builder().filter(Builder::is_ready);
+                !self.no_build && can_be_built(service) && builder.get_or_init(find_builder).as_ref().is_some_and(lacks_image)
             } else if is_pullable && is_dry_run {
                 matches!(policy, PullPolicy::Never | PullPolicy::Build) && nodes.have(&service.image).await != Some(true)
             } else {
@@ -190,7 +196,7 @@ impl BuildFlags {
                 unbuilt.push(service);
             }
         }
-        let mut provided: BTreeSet<String> = pushed.into_keys().collect();
+        let mut provided = pushed;
         provided.extend(buildable.iter().map(|service| short_name(&service.image)));
         for service in others {
             if !is_dry_run && provided.insert(short_name(&service.image)) {

@@ -78,6 +78,7 @@ pub fn removes_orphans(has_flag: bool) -> bool {
 /// Fails unless the project has all these services.
 pub fn require_services<'a>(project: &Project, mut names: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
     match names.find(|name| project.service(name).is_none()) {
+        Some(name) if project.inactive_services.contains(name) => anyhow::bail!("the service {name:?} is not selected; name it, too"),
         Some(unknown) => anyhow::bail!("project {:?} has no service {unknown:?}", project.name),
         None => Ok(()),
     }

@@ -80,16 +80,12 @@ impl ImageNodes<'_> {
 
 /// The short names of the images that were pushed to the cluster.
 pub async fn pushed_names(client: &Client) -> Result<BTreeSet<String>, ClientError> {
-    Ok(pushed_ids(client).await?.into_keys().collect())
+    Ok(pushed_images(client).await?.into_iter().flat_map(|image| image.names).collect())
 }
 
-/// The ids of the pushed images by their short names.
-pub async fn pushed_ids(client: &Client) -> Result<BTreeMap<String, String>, ClientError> {
-    let mut ids = BTreeMap::new();
-    for image in unless_denied(client.pushed_images(0, Duration::ZERO).await.map(|listed| listed.value))? {
-        ids.extend(image.names.into_iter().map(|name| (name, image.id.clone())));
-    }
-    Ok(ids)
+/// Empty if the token may not list them.
+pub async fn pushed_images(client: &Client) -> Result<Vec<pannier_wire::types::images::PushedImage>, ClientError> {
+    unless_denied(client.pushed_images(0, Duration::ZERO).await.map(|listed| listed.value))
 }
 
 pub fn is_denied(error: &anyhow::Error) -> bool {

@@ -245,7 +245,10 @@ pub async fn require_accepted(client: &Client, name: &str, options: &Options, re
     let mut options = Options { target, ..options.clone() };
     let (project, jobs) = Box::pin(convert(client, &before, &mut options, BindFiles::Compare)).await?;
     let trial = request.release(&project, jobs, &BTreeSet::new());
-    release::plan::require_accepted(&release::dry_run(client, name, trial).await?)
+    let mut plan = release::dry_run(client, name, trial).await?;
+    // Room may become free during the build.
+    plan.refusals.retain(|refusal| refusal.code != RefusalCode::Unplaced);
+    release::plan::require_accepted(&plan)
 }
 
 pub fn registration(jobspec: Jobspec, client: &Client) -> anyhow::Result<JobRegisterRequest> {

@@ -293,6 +293,11 @@ impl RunArgs {
         // The next `up` would take a volume that this container has created for one with data.
         if !deployed.jobs.is_empty() && project.volumes.iter().any(|volume| !options.target.volumes.contains(&volume.name)) {
             let mut options = Options { one_off: None, keeps_variables: true, ..options };
+            // Any service may have had the data. But one that cannot be converted does not block the command.
+            let all = Options { services: Vec::new(), ..options.clone() };
+            if pannier_compose::load(&all).is_ok() {
+                options = all;
+            }
             let (whole, jobs) = Box::pin(prepare::convert(client, deployed, &mut options, prepare::BindFiles::Compare)).await?;
             let request = ReleaseRequest { converted: Some(prepare::converted(&whole, jobs)), ..ReleaseRequest::default() };
             let mut plan = release::dry_run(client, &whole.name, request).await?;

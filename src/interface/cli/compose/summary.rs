@@ -36,13 +36,12 @@ pub fn hint_at_docker_volumes(project: &Project, target: &Target) {
 pub fn print_substitutes(project: &Project) {
     let mut lines = BTreeSet::new();
     for Storage { source, kind, .. } in &project.storage {
-        match kind {
-            StorageKind::Path(_) => {}
-            StorageKind::Volume { name, .. } => {
-                _ = lines.insert(format!("{source} is not mounted itself: the volume {name} takes its place."))
-            }
-            StorageKind::Copy => _ = lines.insert(format!("{source} is not mounted itself: the container gets a copy.")),
-        }
+        let substitute = match kind {
+            StorageKind::Path(_) => continue,
+            StorageKind::Volume { name, .. } => format!("the volume {name} takes its place"),
+            StorageKind::Copy => "the container gets a copy".to_owned(),
+        };
+        lines.insert(format!("{source} is not mounted itself: {substitute}."));
     }
     lines.iter().for_each(|line| note(&printable(line)));
 }

@@ -69,7 +69,8 @@ async fn recorded_in(client: &Client, deployed: &DeployedProject, models: &[Job]
         // The node now allows its paths to other tokens, too.
         target.operator_paths.clear();
     }
-    if !nodes.is_empty() && !nodes.iter().any(accepts_privileges) {
+    let mut candidates = nodes.iter().filter(|node| target.node.as_ref().is_none_or(|name| *name == node.name)).peekable();
+    if candidates.peek().is_some() && !candidates.any(accepts_privileges) {
         // The settings of the nodes now decide for all tokens.
         target.privileged_services.clear();
     }

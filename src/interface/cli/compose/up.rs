@@ -251,7 +251,7 @@ impl UpArgs {
         anyhow::ensure!(!(aborts && is_detached), "a command that waits for the end of a container cannot have -d, --wait or --json");
         let session = self.change.connection.open()?;
         let mut update = Box::pin(self.change.update(&session)).await?;
-        flags::require_services(&update.outline, self.exit_code_from.iter().chain(self.output.named_services()))?;
+        flags::require_services(&update.outline, self.exit_code_from.iter().chain(self.output.named_services(&update.outline)))?;
         (update.request.skips_dependencies, update.request.only_creates) = (self.no_deps, self.no_start);
         if self.renew_anon_volumes {
             let named = Request { skips_dependencies: self.no_deps || !self.always_recreate_deps, ..update.request.clone() };
@@ -332,8 +332,8 @@ impl UpArgs {
         if let Some(outcome) = interrupts.until_first(Box::pin(show)).await {
             return outcome;
         }
-        if !is_detached {
-            interrupts.until_second(Box::pin(attachment.stop())).await.transpose()?;
+        if !is_detached && interrupts.until_second(Box::pin(attachment.stop())).await.transpose()?.is_none() {
+            interrupts.until_second(Box::pin(attachment.kill())).await.transpose()?;
         }
         Ok(Exit::Interrupted)
     }

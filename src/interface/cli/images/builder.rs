@@ -39,11 +39,15 @@ impl Builder {
             return vec![Self::new(program.into())];
         }
         let mut builders: Vec<Self> = NAMES.into_iter().filter_map(system_program::in_path).map(Self::new).collect();
-        if builders.len() > 1 && builders[0].kind == Kind::Docker && !builders[0].has_daemon() {
+        if builders.len() > 1 && !builders[0].is_ready() {
             note("docker is not used, because its daemon does not answer.");
             builders.remove(0);
         }
         builders
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.kind != Kind::Docker || self.has_daemon()
     }
 
     fn has_daemon(&self) -> bool {
@@ -130,15 +134,16 @@ impl Builder {
         self.inspected_id(name).is_some()
     }
 
-    /// Whether the builder's image `name` is the one whose configuration has the digest `id`.
-    pub fn has_as(&self, name: &str, id: &str) -> bool {
-        let Some(own) = self.inspected_id(name).filter(|own| !own.is_empty()) else { return false };
+    /// Whether the configuration of the builder's image `name` has one of these digests.
+    pub fn has_one_of(&self, name: &str, ids: &[&str]) -> bool {
+        let Some(own) = self.inspected_id(name) else { return false };
         // Podman and buildah leave out the algorithm.
-        if own.trim_start_matches("sha256:") == id.trim_start_matches("sha256:") {
+        if ids.iter().any(|id| own.trim_start_matches("sha256:") == id.trim_start_matches("sha256:")) {
             return true;
         }
         // With Docker's containerd store, the id is the digest of a manifest or an index. Only an export has that of the configuration.
-        self.export(name).is_ok_and(|variants| variants.iter().any(|image| image.config.digest.to_string() == id))
+        let is_known = |image: &ExportedImage| ids.contains(&image.config.digest.to_string().as_str());
+        self.kind == Kind::Docker && self.export(name).is_ok_and(|variants| variants.iter().any(is_known))
     }
 
     /// `None` if the builder lacks the image.

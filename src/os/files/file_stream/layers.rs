@@ -43,6 +43,16 @@ struct Entry {
 impl Layers {
     /// Writes the stream for `source` and everything below it. Returns the paths that were left out.
     pub fn send(&self, source: &Path, output: &mut dyn Write) -> io::Result<Vec<PathBuf>> {
+        // The runtime follows the links in the target of a mount, such as from `/var/run` to `/run`.
+        let mut resolved = Self { layers: self.layers.clone(), mounts: Vec::new() };
+        for (target, mounted) in &self.mounts {
+            let real_target = resolved.resolve(target).map_or_else(|_| target.clone(), |entry| entry.path);
+            resolved.mounts.push((real_target, mounted.clone()));
+        }
+        resolved.send_tree(source, output)
+    }
+
+    fn send_tree(&self, source: &Path, output: &mut dyn Write) -> io::Result<Vec<PathBuf>> {
         let root = self.resolve(source).map_err(|error| at(source, &error))?;
         if root.places.is_empty() {
             return Err(io::Error::other(format!("{source:?} exists only while the container runs")));

@@ -105,7 +105,8 @@ impl WatchArgs {
         let session = self.connection.open()?;
         if !self.no_up {
             let services: Vec<String> = project.services.iter().map(|service| service.name.clone()).collect();
-            deploy(&session, &project, &options, &services, Vec::new()).await?;
+            let named = if self.services.is_empty() { Vec::new() } else { services.clone() };
+            deploy(&session, &project, &options, &services, named).await?;
         }
         let deployed = DeployedProject::require(&session.client, &project.name, &[]).await?;
         let advice = if self.quiet { "" } else { " After Ctrl-C the services go on; `pannier compose down` stops them." };

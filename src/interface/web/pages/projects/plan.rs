@@ -81,7 +81,7 @@ pub async fn render(context: &PageContext, form: &Form) -> Result<Markup, Reques
     let (key, plan) = Box::pin(dry_run(context, form)).await?;
     let stored = Stored::read(context, &key).await?;
     let index = modify_index(context, &key);
-    let can_deploy = plan.refusals.iter().all(|refusal| refusal.code == RefusalCode::Volume);
+    let can_deploy = plan.refusals.iter().all(|refusal| matches!(refusal.code, RefusalCode::Volume | RefusalCode::Unplaced));
     Ok(html! {
         section class="card version plan" {
             header class="row" {

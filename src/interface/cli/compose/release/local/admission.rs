@@ -12,6 +12,7 @@ use pannier_client::{ApiRequest, Client, VolumeQuery};
 use pannier_gitops::plan::{ApplyObject, ApplyPlanRequest, ApplyPlanResponse};
 use pannier_jobspec::json::job_to_value;
 use pannier_model::pushed_image::{pinned_id, short_name};
+use pannier_model::volume::Generation;
 use pannier_model::{ConfigValue, Job, Task, Text};
 use pannier_releases::{Change, Deployed, Files, Plan, StoredVariable, Submission};
 use pannier_wire::types::project::{PlanRefusal, ReleaseRequest};
@@ -99,14 +100,15 @@ pub async fn empty_volumes(client: &Client, before: &Deployed, submission: &Subm
 /// Whether the project has had a volume that its files no longer name. A command for some services leaves none by that alone.
 async fn leaves_volume(client: &Client, before: &Deployed, files: &Files) -> anyhow::Result<bool> {
     let written = files.jobs.iter().flat_map(|submitted| &submitted.job.groups);
-    let named: BTreeSet<&str> = written.flat_map(|group| group.volumes.values()).map(|request| &*request.source).collect();
+    let named: BTreeSet<&str> =
+        written.flat_map(|group| group.volumes.values()).map(|request| Generation::of(&request.source).first).collect();
     // The job of a project that is down is collected after a while. Only the names of its volumes are known then.
     if before.jobs.is_empty() && files.inactive.is_empty() && !named.is_empty() {
         let prefix = format!("{}_", before.key.id);
         let volumes = unless_denied(client.list_volumes(&VolumeQuery::default()).await)?;
         let mut names = volumes.iter().filter_map(|volume| volume.name.split('[').next());
-        return Ok(names.any(|name| name.starts_with(&prefix) && !named.contains(name)));
+        return Ok(names.any(|name| name.starts_with(&prefix) && !named.contains(Generation::of(name).first)));
     }
     let active = before.jobs.iter().flat_map(|deployed| &deployed.job.groups).filter(|group| !files.inactive.contains(&group.name));
-    Ok(active.flat_map(|group| group.volumes.values()).any(|request| !named.contains(&*request.source)))
+    Ok(active.flat_map(|group| group.volumes.values()).any(|request| !named.contains(Generation::of(&request.source).first)))
 }
