@@ -101,7 +101,7 @@ fn get(address: &str, path: &str) -> std::io::Result<String> {
 }
 
 #[test]
-fn the_example_migrates_once_and_keeps_its_rows() {
+fn the_example_migrates_and_keeps_its_rows() {
     if !can_run(&PROGRAMS) {
         return;
     }
@@ -133,13 +133,14 @@ fn the_example_migrates_once_and_keeps_its_rows() {
     assert!(project.ok(&["logs", "--tail", "1", "migrate"]).contains("migrate-1 | INSERT 0 1"));
     project.ok(&["exec", "-T", "db", "psql", "-h", "/tmp", "-U", "postgres", "-c", "insert into orders values ('a bicycle')"]);
     assert_eq!(project.replaced_by_up(), [""; 0]);
-    page_has("1 migrations");
+    // The migration has a bind, so each `up` runs it.
+    page_has("2 migrations");
 
     project.agent.cli_ok(&["compose", "down", "-p", "shop"]);
     assert!(project.running().is_empty());
     project.ok(&["up", "-d"]);
     page_has("a bicycle");
-    page_has("1 migrations");
+    page_has("3 migrations");
 
     assert!(project.fails(&["down", "-v"]).contains("--yes"));
     assert_eq!(project.running().len(), 2);

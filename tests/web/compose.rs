@@ -34,7 +34,7 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
         "services:\n  web:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    environment:\n      PASSWORD: ${{KEY:?}}\n    \
          healthcheck: {{test: [CMD, sh, -c, 'test \"$$PASSWORD\" != bad'], interval: 200ms, retries: 2}}\n    \
          x-pannier: {{hosts: [shop.test], port: 80}}\n  \
-         db:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    volumes: ['data:/data']\n\
+         db:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    restart: always\n    volumes: ['data:/data']\n\
          volumes:\n  data:\n    x-pannier: {{backup: {target:?}}}\n"
     );
     let inside = |service, script| {

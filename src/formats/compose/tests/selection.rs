@@ -16,7 +16,7 @@ fn a_selection_has_no_problems_of_other_services_and_the_groups_of_the_whole() {
     let other =
         "      debug: {image: app, ports: ['80:80'], volumes: ['a:b:c:d'], depends_on: [typo], network_mode: 'container:x', colour: red}";
     let mut directory = Directory::new(&format!("{valid}{other}"));
-    assert_eq!(directory.errors().len(), 4);
+    assert_eq!(directory.errors().len(), 5);
     for (named, selected) in [("web", &["db", "migrate", "web"][..]), ("migrate", &["db", "migrate"])] {
         directory.options.services = vec![named.to_owned()];
         let project = directory.project();

@@ -65,8 +65,11 @@ pub(crate) fn owns_volume(principal: &Principal, state: &State, job: &Job, name:
     }
     let is_own = |id: &str| *state.job(&JobKey::new(project.namespace.clone(), id)).map_or(id, |job| owner(job)) == *project.id;
     let is_mounted = mounts_as_deployed(state, &project, job, source);
+    // An import creates its volume with a job that ends.
+    let exists = |id: &str| state.job(&JobKey::new(project.namespace.clone(), id)).is_some();
     volumes.iter().all(|volume| match &volume.creator {
-        Some(creator) => is_own(&creator.job) && (is_mounted || is_named_for(&project.id)),
+        Some(creator) if is_own(&creator.job) => is_mounted || is_named_for(&project.id),
+        Some(creator) => is_mounted && !exists(&creator.job),
         // A registered volume is a directory of the node.
         None => is_mounted && volume.registered_path.is_none(),
     })

@@ -11,9 +11,14 @@ const FALLBACK_KILL_SIGNAL: &str = "SIGINT";
 /// For a task without an `ingress` block. The steps of its drain have shorter limits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// A container of a Compose project often exits until its database answers, and must then come up soon.
+const PROJECT_PAUSE: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskPolicy {
     pub restart: RestartPolicy,
+    /// The longest wait for the next interval of `restart`.
+    pub longest_pause: Duration,
     /// Whether the task is also restarted after a successful exit (services and sidecars).
     pub restart_on_success: bool,
     /// Whether it then stays stopped instead, until a user restarts it.
@@ -56,6 +61,7 @@ impl TaskPolicy {
             }
         };
         Self {
+            longest_pause: if job.project().is_some() { PROJECT_PAUSE.max(restart.delay) } else { Duration::MAX },
             restart,
             restart_on_success,
             stops_on_success: restart_on_success && task.stops_on_success(),

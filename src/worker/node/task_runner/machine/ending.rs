@@ -196,7 +196,10 @@ impl TaskMachine {
     /// Applies the restart policy after an end that was not requested.
     pub(super) fn after_end(&mut self, ending: Ending, now: Timestamp, random: u64) -> Vec<TaskEffect> {
         match self.restarts.decide(&self.policy.restart, self.policy.restart_on_success, ending, now, random) {
-            Verdict::Restart { after, reason } => self.schedule_restart(after, &reason, self.earlier_failures(now).saturating_add(1), now),
+            Verdict::Restart { after, reason } => {
+                let pause = after.min(self.policy.longest_pause);
+                self.schedule_restart(pause, &reason, self.earlier_failures(now).saturating_add(1), now)
+            }
             Verdict::Done => {
                 self.state.failed = false;
                 self.end(now);

@@ -24,6 +24,7 @@ fn policy() -> TaskPolicy {
         },
         restart_on_success: true,
         stops_on_success: false,
+        longest_pause: Duration::MAX,
         runs_at_most_once: false,
         keeps_trying: false,
         records_usage: false,
@@ -443,5 +444,16 @@ fn the_grace_period_of_a_restart_applies_once() {
         assert_eq!(task.step(exit(137), at(3), 0), [TaskEffect::Release, TaskEffect::Launch]);
         task.step(TaskInput::Started, at(3), 0);
         assert_eq!(task.step(kill(), at(4), 0), stop("SIGTERM", 5));
+    }
+}
+
+#[test]
+fn the_longest_pause_limits_the_wait_for_the_next_interval() {
+    let restart = RestartPolicy { mode: RestartMode::Delay, ..policy().restart };
+    let mut task = running(TaskPolicy { restart, longest_pause: Duration::from_secs(10), ..policy() });
+    for crashed_at in [2, 20] {
+        task.step(exit(1), at(crashed_at), 0);
+        assert_eq!(task.step(TaskInput::Tick, at(crashed_at + 10), 0), [TaskEffect::Launch]);
+        task.step(TaskInput::Started, at(crashed_at + 10), 0);
     }
 }
