@@ -1,4 +1,4 @@
--- Runs once for each version of the project, so it must be safe to repeat.
+-- Runs again at each `up`, so it must be safe to repeat.
 CREATE TABLE IF NOT EXISTS orders (item text NOT NULL);
 CREATE TABLE IF NOT EXISTS migrations (applied timestamptz NOT NULL DEFAULT now());
 INSERT INTO migrations DEFAULT VALUES;

@@ -141,6 +141,8 @@ fn the_example_migrates_and_keeps_its_rows() {
     project.ok(&["up", "-d"]);
     page_has("a bicycle");
     page_has("3 migrations");
+    project.ok(&["up", "--wait", "--no-deps", "--force-recreate", "web"]);
+    page_has("3 migrations");
 
     assert!(project.fails(&["down", "-v"]).contains("--yes"));
     assert_eq!(project.running().len(), 2);

@@ -145,6 +145,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Plan", "downloads", 10),
     ("Purpose", "Standby", 14),
     ("PushedImage", "is_built", 18),
+    ("Release", "kept_steps", 18),
     ("RouteTable", "addresses", 14),
     ("RouteTable", "maintenance", 14),
     ("TableExtras", "ingresses", 18),

@@ -22,6 +22,8 @@ pub struct Writes {
     pub restored_values: BTreeSet<Text>,
     /// A job comes before those that depend on it.
     pub jobs: Vec<JobWrite>,
+    /// The finished steps that the registered jobs do not repeat.
+    pub kept_steps: BTreeSet<Text>,
     pub submitter: Option<Arc<Actor>>,
     /// Identifies the request, so that its repetitions keep their place among the releases that wait.
     pub ticket: Option<u64>,

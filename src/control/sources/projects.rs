@@ -121,7 +121,7 @@ impl Facts<'_> {
     }
 }
 
-fn rollback_note(release: &ProjectRelease) -> String {
+pub(super) fn rollback_note(release: &ProjectRelease) -> String {
     let ProjectRelease { project: JobKey { id, .. }, number, .. } = release;
     match release.failure.as_ref().filter(|_| release.rollback.is_some()) {
         Some(failure) => format!("Release {number} of the project {id:?} was rolled back: {failure}"),

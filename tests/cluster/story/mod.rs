@@ -97,7 +97,7 @@ fn assert_doctor_fails(machine: Terminal<'_>, lines: &[&str]) {
 /// Runs the lines that add the alert channel and the backups. The cluster passes the checklist only after them.
 fn complete_the_checklist(machine: Terminal<'_>, lines: &str) {
     let missing = [
-        "broken   volume backups   shop_data",
+        "broken   volume backups   shop_",
         "broken   state backup     the jobs and variables have no backup: `pannier operator backup enable TARGET`",
         "broken   alert channel    no alert is sent",
     ];

@@ -28,6 +28,9 @@ pub struct Release {
     pub previous_images: BTreeMap<(Text, Text), Text>,
     /// Set by a revert, and kept while the job runs and only counts change. Tasks then start from `digests` instead of their tags.
     pub revert: Option<Revert>,
+    /// The `run_once` groups that this version does not repeat, because its command was about other services.
+    #[serde(default)]
+    pub kept_steps: BTreeSet<Text>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,12 +85,23 @@ impl Release {
     /// The format level that added the type.
     pub const SINCE: u32 = 10;
 
+    /// The format level that added [`Self::kept_steps`].
+    pub const KEPT_STEPS_SINCE: u32 = 18;
+
     /// The part that nodes use, if there is any.
     pub fn for_nodes(&self) -> Option<Arc<Self>> {
         let is_needed =
             !self.previous_images.is_empty() || !self.shared_digests.is_empty() || (self.revert.is_some() && !self.digests.is_empty());
         let revert = self.revert.clone().map(|revert| Revert { items: BTreeMap::new(), ..revert });
-        is_needed.then(|| Arc::new(Self { variables: BTreeMap::new(), finished_steps: BTreeMap::new(), revert, ..self.clone() }))
+        is_needed.then(|| {
+            Arc::new(Self {
+                variables: BTreeMap::new(),
+                finished_steps: BTreeMap::new(),
+                kept_steps: BTreeSet::new(),
+                revert,
+                ..self.clone()
+            })
+        })
     }
 }
 
@@ -233,7 +247,7 @@ impl Job {
 
     /// This version, for a registration that replaces `current`. Sets the numbers in `revert`.
     pub fn restored(&self, current: &Self, revert: Revert) -> Self {
-        let mut release = Release { shared_digests: BTreeMap::new(), ..self.release_or_assumed() };
+        let mut release = Release { shared_digests: BTreeMap::new(), kept_steps: BTreeSet::new(), ..self.release_or_assumed() };
         if revert.repeats_steps {
             release.finished_steps.clear();
             release.superseded_steps.clear();

@@ -156,7 +156,7 @@ impl Transaction<'_> {
                     continued.shared_digests = if current.stop { BTreeMap::new() } else { self.state.shared_digests(job) };
                     self.state.keep_superseded_steps(current, job, &mut continued);
                 }
-                Release { variables: self.own_variables(job, &versions), ..continued }
+                Release { variables: self.own_variables(job, &versions), kept_steps: given.kept_steps.clone(), ..continued }
             }
         };
         job.release = Some(Arc::new(release.clone()));

@@ -46,8 +46,12 @@ impl Draft<'_> {
 
     pub(super) fn remove(&mut self, services: &BTreeSet<Text>) -> Result<ReleaseCause, Refusal> {
         self.require(services)?;
-        // The next version would repeat the migrations, perhaps without their database. The next release of files adds them again.
-        let is_removed = |name: &Text| services.contains(name) || self.deployed.is_step(name);
+        let deployed = self.deployed;
+        // A step could not run without what it needs. The next release of files adds it again.
+        let is_gone = |name: &Text| services.contains(name) || deployed.is_down(name);
+        let is_last = deployed.services().all(|group| group.run_once || services.contains(&group.name));
+        let is_useless = |step: &Text| is_last || deployed.with_dependencies([step.clone()]).iter().any(is_gone);
+        let is_removed = |name: &Text| services.contains(name) || (deployed.is_step(name) && is_useless(name));
         for SubmittedJob { job, .. } in &mut self.jobs {
             job.groups.retain(|group| !is_removed(&group.name));
             for group in job.groups.iter_mut() {

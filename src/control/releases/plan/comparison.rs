@@ -127,10 +127,14 @@ impl Draft<'_> {
             _ => false,
         };
         for group in &job.groups {
+            let is_kept = repeats_steps && current.is_some_and(|current| self.keeps_step(current, job, group));
+            if is_kept {
+                comparison.writes.kept_steps.insert(group.name.clone());
+            }
             let change = match (action, current) {
                 (None, _) => None,
                 (Some(_), None) => Some(ServiceChange::Added),
-                (Some(_), Some(current)) => change_of(current, job, group, repeats_steps),
+                (Some(_), Some(current)) => change_of(current, job, group, repeats_steps && !is_kept),
             };
             if self.stays_ended(&group.name, change) {
                 if change == Some(ServiceChange::Updated) {
@@ -143,6 +147,19 @@ impl Draft<'_> {
                 let has_failed = current.is_some_and(|current| has_failed(current, &group.name));
                 comparison.roles.extend(self.role(group, change, has_failed).map(|role| (group.name.clone(), role)));
             }
+        }
+    }
+
+    /// Whether a finished step does not run again, because the command is about other services. A new volume may lack its work.
+    fn keeps_step(&self, current: &DeployedJob, job: &Job, step: &TaskGroup) -> bool {
+        let is_unchanged = current.job.group(&step.name).is_some_and(|old| runs_alike(&current.job, old, job, step));
+        if !current.succeeded_steps.contains(&step.name) || !is_unchanged || job.job_type != JobType::Service {
+            return false;
+        }
+        match &self.submission.change {
+            Change::Files(files) => !files.selected().contains(&step.name) && volumes(&current.job).is_subset(&volumes(job)),
+            Change::Remove(_) => true,
+            _ => false,
         }
     }
 
@@ -219,6 +236,10 @@ impl Draft<'_> {
         }
         runs.map(|(run, started_at)| (run.index, (run, started_at))).collect()
     }
+}
+
+fn volumes(job: &Job) -> BTreeSet<&Text> {
+    job.groups.iter().flat_map(|group| group.volumes.values()).map(|request| &request.source).collect()
 }
 
 /// Whether a canary would write to a volume of which an old container is the only allowed writer, as when the volume becomes shared.

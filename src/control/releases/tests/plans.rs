@@ -161,6 +161,21 @@ fn files_with_only_a_selection_change_nothing_else() {
 }
 
 #[test]
+fn a_command_about_another_service_neither_repeats_nor_removes_a_step() {
+    let version = |tool: &str| files_of([TaskGroup { run_once: true, ..service("migrate:1") }, service("web:1"), service(tool)]);
+    let mut world = World::empty();
+    world.register(version("tool:1"));
+    world.deployed.jobs[0].succeeded_steps.insert("migrate".into());
+    let named = up(Files { named: ["tool".into()].into(), ..version("tool:2") });
+    for (change, expected) in [(named, Replaced), (Change::Remove(["tool".into()].into()), Removed)] {
+        let plan = world.plan(change);
+        assert_eq!(changes(&plan), [("tool", expected)]);
+        assert_eq!(plan.writes.kept_steps, ["migrate".into()].into());
+    }
+    assert_eq!(changes(&world.plan(up(version("tool:2")))), [("migrate", ServiceChange::Repeated), ("tool", Replaced)]);
+}
+
+#[test]
 fn a_finished_step_runs_again_at_an_explicit_up_if_it_has_a_bind() {
     for has_bind in [false, true] {
         let mut step = TaskGroup { run_once: true, ..service("migrate:1") };

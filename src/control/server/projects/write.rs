@@ -1,5 +1,6 @@
 //! Turns the writes of a plan or a step into one command.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tracing::{info, warn};
@@ -10,6 +11,7 @@ use crate::{Registered, Server, ServerError, check_registration, request_id};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::project::values_path;
 use pannier_model::project_release::{ProjectRelease, ReleaseCause};
+use pannier_model::release::Release;
 use pannier_model::variable::{VariableChange, VariableKey, check_items, check_path};
 use pannier_model::{Allocation, EvalTrigger, Job, JobKey, Text};
 use pannier_releases::{JobAction, JobWrite, VariableWrite, Writes, item_with_value};
@@ -34,6 +36,9 @@ impl Server {
         }
         let checked = self.store().load();
         let has_turn = self.require_turn(&checked, key, &writes)?;
+        if !writes.kept_steps.is_empty() && !Box::pin(self.raft().can_use_level(Release::KEPT_STEPS_SINCE)).await {
+            writes.kept_steps.clear();
+        }
         for write in &mut writes.jobs {
             if let JobAction::Register(submitted) = &mut write.action {
                 Box::pin(self.pin_new_tags(&mut submitted.job)).await;
@@ -75,7 +80,8 @@ impl Server {
         let deletions =
             writes.forgotten.iter().map(|old| Write::<ProjectRelease>::delete((key.clone(), old.number)).if_index(Some(old.modify_index)));
         let puts = writes.releases.iter().map(|release| Write::put(release.clone()).if_index(Some(release.modify_index)));
-        let jobs: Vec<JobChange> = writes.jobs.iter().map(|write| self.job_change(&state, key, write, at)).collect::<Result<_, _>>()?;
+        let jobs: Vec<JobChange> =
+            writes.jobs.iter().map(|write| self.job_change(&state, key, write, &writes.kept_steps, at)).collect::<Result<_, _>>()?;
         let names = image_names::take_back(&state, &reverted_jobs(writes, &jobs));
         Ok(Box::new(ProjectChange {
             project: key.clone(),
@@ -88,7 +94,14 @@ impl Server {
         }))
     }
 
-    fn job_change(&self, state: &State, project: &JobKey, write: &JobWrite, now: Timestamp) -> Result<JobChange, ServerError> {
+    fn job_change(
+        &self,
+        state: &State,
+        project: &JobKey,
+        write: &JobWrite,
+        kept_steps: &BTreeSet<Text>,
+        now: Timestamp,
+    ) -> Result<JobChange, ServerError> {
         let stored = state.job(&JobKey::new(project.namespace.clone(), write.id.clone()));
         let current = || stored.ok_or(Rejection::JobIndexConflict { expected: write.check_index, found: IndexFound::Missing });
         let specification = |job: Job, source: Option<Arc<Submission>>| {
@@ -97,7 +110,9 @@ impl Server {
         let version = match &write.action {
             JobAction::Register(submitted) => {
                 let source = submitted.source.clone().or_else(|| unchanged_source(state, &submitted.job));
-                specification(Job { release: Some(Arc::default()), ..submitted.job.clone() }, source)
+                let kept_steps = kept_steps.iter().filter(|name| submitted.job.group(name).is_some()).cloned().collect();
+                let release = Some(Arc::new(Release { kept_steps, ..Release::default() }));
+                specification(Job { release, ..submitted.job.clone() }, source)
             }
             JobAction::Revert(reversion) => {
                 let mut job = self.reverted_job(state, current()?, reversion);

@@ -32,7 +32,8 @@ fn obstacle(group: &Group<'_>, all: &[Group<'_>]) -> Option<String> {
     } else if group.service.ports.iter().any(|port| port.published.is_some()) {
         Some("the old container must first give up its fixed ports; `hosts` in `x-pannier` needs none".to_owned())
     } else if let Some(used) = group.volumes.iter().find(|used| !allows_two_versions(used, group, all)) {
-        Some(format!("the old container must first give up the volume at {}; {advice}", used.target))
+        let naming = if used.origin.is_empty() { "" } else { "; only a named volume can be shared" };
+        Some(format!("the old container must first give up the volume at {}{naming}; {advice}", used.target))
     } else {
         (group.is_only_writer && group.count == 1).then(|| format!("the old container must first give up its share; {advice}"))
     }

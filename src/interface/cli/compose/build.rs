@@ -178,10 +178,7 @@ impl BuildFlags {
                 if is_pullable && matches!(policy, PullPolicy::Always | PullPolicy::Every(_)) {
                     note(&format!("warning: {} is not pulled: {IS_PUSHED}", service.image));
                 }
-                // An image that a rollback has undone, or that a colleague has replaced, is not deployed again unasked.
-                let known =
-                    images.iter().filter(|image| image.names.contains(&short_name(&service.image)) || image.jobs.contains(&service.job));
-                let ids: Vec<&str> = known.map(|image| image.id.as_str()).collect();
+                let ids = current_ids(&images, service);
                 let lacks_image = |builder: &Builder| !builder.has_one_of(&service.image, &ids);
                 let find_builder = || preferred_builder().filter(Builder::is_ready);
                 !self.no_build && can_be_built(service) && builder.get_or_init(find_builder).as_ref().is_some_and(lacks_image)
@@ -213,7 +210,7 @@ impl BuildFlags {
         unbuilt.retain(|service| to_build.iter().all(|built| built.image != service.image));
         if !unbuilt.is_empty() {
             let names: Vec<&str> = unbuilt.iter().map(|service| service.name.as_str()).collect();
-            note(&format!("Using the existing image of {}; --build builds it from the files here.", names.join(", ")));
+            note(&format!("Nothing is built for {}, so changes of its code are not deployed; --build builds them.", names.join(", ")));
         }
         Ok(to_build)
     }
@@ -240,6 +237,15 @@ impl BuildFlags {
         }
         Ok(())
     }
+}
+
+/// The images with which a builder needs no build: the one that has the service's name, and if that is released, all that were. So neither
+/// an image that a rollback has undone nor the unreleased one of a colleague is deployed unasked.
+fn current_ids<'a>(images: &'a [pannier_wire::types::images::PushedImage], service: &Service) -> Vec<&'a str> {
+    let named = images.iter().find(|image| image.names.contains(&short_name(&service.image)));
+    let is_released = named.is_some_and(|image| image.jobs.contains(&service.job));
+    let released = images.iter().filter(|image| is_released && image.jobs.contains(&service.job));
+    released.chain(named).map(|image| image.id.as_str()).collect()
 }
 
 /// Whether a service with both `image` and `build` can start without a build. Pulls the image if the policy asks for that.

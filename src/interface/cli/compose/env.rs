@@ -216,7 +216,9 @@ impl SetArgs {
             services.extend(changes.into_iter().map(|change| change.service).filter(|service| users.contains(&service.as_str())));
         }
         if services.is_empty() {
-            return Ok(print(&format!("Stored for the project {name:?}. No service was updated: {NEXT_UP} applies new values."))?);
+            return Ok(print(&format!(
+                "Stored for the project {name:?}. No service was updated: {NEXT_UP} replaces those that then get these values from the cluster."
+            ))?);
         }
         Ok(print(&format!("Stored for the project {name:?}, and updated {}.", services.join(", ")))?)
     }

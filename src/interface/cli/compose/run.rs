@@ -165,13 +165,16 @@ impl RunArgs {
                 outcome
             }
         };
+        // A token that may not start the job has none to remove.
+        let is_refused = outcome.as_ref().is_err_and(super::image_nodes::is_denied);
         if self.rm == 0 && !self.detach && outcome.is_ok() {
             note("The container is removed with its own files, as with --rm.");
         }
         if !(self.detach && matches!(outcome, Ok(Exit::Ok)))
             && let Some(Err(error)) = interrupts.until_second(Box::pin(temporary_job::remove(&session.client, &id))).await
+            && !is_refused
         {
-            note(&format!("The job {id} could not be removed; `pannier compose down` does that: {error:#}"));
+            note(&format!("The job {id} could not be removed; `pannier job stop -purge {id}` does that: {error:#}"));
         }
         outcome
     }

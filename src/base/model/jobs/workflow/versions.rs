@@ -30,8 +30,9 @@ pub fn steps_of_version<'a>(
     let is_same_version = before.differs_only_in_counts(job);
     let goes_back = !before.stable && stable.is_some_and(|stable| unmarked(stable).differs_only_in_counts(&unmarked(job)));
     let is_same_run = !before.stop && (before.job_type, &before.meta, &before.payload) == (job.job_type, &job.meta, &job.payload);
+    let is_kept = |group: &TaskGroup| job.release.as_ref().is_some_and(|release| release.kept_steps.contains(&group.name));
     let keep = |group: &TaskGroup| match earlier(&group.name)? {
-        (_, step) if group.run_once && is_same_version => Some(step.clone()),
+        (_, step) if group.run_once && (is_same_version || is_kept(group)) => Some(step.clone()),
         (_, step) if group.run_once => Some(Step { since: fresh.since, ..Step::clone(step.stable.as_ref().filter(|_| goes_back)?) }),
         (old, step) => (is_same_run && does_same_work(old, group)).then(|| step.clone()),
     };
