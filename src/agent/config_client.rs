@@ -75,9 +75,9 @@ settings! {
         pub gc_parallel_destroys: u16 = GarbageOptions::default().parallel_removals;
         /// Size of the log archive in MiB; by default 5 % of the disk.
         pub log_archive_mb: Option<u64> = None;
-        /// Size of all kept result files in MiB; by default 5 % of the disk.
+        /// Size of all kept results in MiB; by default while the disk has room.
         pub result_archive_mb: Option<u64> = None;
-        /// How long the result files of a run are kept.
+        /// How long the output and the result files of a run are kept.
         pub result_retention: Duration = GarbageOptions::default().result_retention;
         /// Maximum `kill_timeout` of a task.
         pub max_kill_timeout: Duration = NodeConfig::DEFAULT_MAX_KILL_TIMEOUT;

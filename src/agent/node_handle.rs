@@ -24,6 +24,7 @@ use pannier_api::handles::{
 };
 use pannier_model::VolumeId;
 use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
+use pannier_model::run_result::{NodeResult, ResultRequest};
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_copy::CopyKey;
 use pannier_model::volume_move::PassRequest;
@@ -263,6 +264,14 @@ impl NodeApi for LocalNode {
 
     fn result(&self, alloc: AllocId) -> PendingResult<'_, Option<ByteStream>> {
         async move { Ok(self.0.result(alloc).await.map_err(error_of)?.map(archive_stream)) }.boxed()
+    }
+
+    fn results(&self, request: ResultRequest) -> PendingResult<'_, Vec<NodeResult>> {
+        async move { self.0.results(request).await.map_err(error_of) }.boxed()
+    }
+
+    fn delete_results(&self, allocations: Vec<AllocId>) -> PendingResult<'_, ()> {
+        async move { self.0.delete_results(allocations).await.map_err(error_of) }.boxed()
     }
 
     fn volume_pass(&self, request: PassRequest) -> Result<ByteStream, handles::NodeError> {

@@ -141,6 +141,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT DELETE /v1/operator/backup",
         "GET PUT /v1/operator/upgrades", "PUT /v1/operator/upgrades/program", "PUT DELETE /v1/operator/upgrade/{name}",
         "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program", "GET /v1/client/volume/{id}/pass", "GET PUT /v1/client/volume/{id}/snapshots", "GET /v1/client/history", "GET DELETE /v1/client/logs", "PUT /v1/client/logs/settings", "PUT /v1/client/logs/copies",
+        "PUT /v1/client/results", "PUT /v1/client/results/delete",
     ]),
 ];
 

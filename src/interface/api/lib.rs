@@ -39,6 +39,7 @@ pub mod matching;
 pub mod metrics;
 mod network;
 mod node_requests;
+pub mod node_results;
 mod nodes;
 pub mod objects;
 mod openapi;

@@ -1,5 +1,5 @@
 //! Removes the files of ended allocations before the servers collect them: the oldest first, when there are too many or the disk is too
-//! full. The servers keep their status and exit codes, and [`crate::results`] keeps the result files of runs.
+//! full. The servers keep their status and exit codes, and [`crate::results`] keeps the results of runs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,9 +32,9 @@ pub struct GarbageOptions {
     pub interval: Duration,
     /// At least 1.
     pub parallel_removals: u16,
-    /// How long the result files of a run are kept after its end.
+    /// How long the result of a run is kept after its end.
     pub result_retention: Duration,
-    /// The size of all kept result files, in bytes. `None`: a part of the disk.
+    /// The size of all kept results, in bytes. `None`: as much as the disk has room for.
     pub result_archive_size: Option<u64>,
 }
 

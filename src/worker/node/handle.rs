@@ -34,6 +34,7 @@ use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
 use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::network::NetworkMode;
 use pannier_model::node_usage::Utilization;
+use pannier_model::run_result::{NodeResult, ResultRequest};
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_copy::CopyKey;
 use pannier_model::volume_move::PassRequest;
@@ -280,6 +281,22 @@ impl NodeHandle {
     /// Its result files as a tar archive. `None`: this node does not have them any more.
     pub async fn result(&self, alloc: AllocId) -> Result<Option<Export>, NodeError> {
         results::export(&self.shared, alloc).await
+    }
+
+    /// The results for the beginning of `request.wanted`: as many as a response holds, and at least one.
+    pub async fn results(&self, request: ResultRequest) -> Result<Vec<NodeResult>, NodeError> {
+        let shared = Arc::clone(&self.shared);
+        let runners = Arc::clone(&self.runners);
+        let read = blocking::run(move || results::read(&shared, &runners, &request)).await;
+        read.map_err(|source| NodeError::Directory { path: self.shared.config.alloc_root(), source })
+    }
+
+    /// Deletes the output and the files in the results of these allocations. Their logs stay. An unknown allocation is no error.
+    pub async fn delete_results(&self, allocations: Vec<AllocId>) -> Result<(), NodeError> {
+        let shared = Arc::clone(&self.shared);
+        let runners = Arc::clone(&self.runners);
+        let deleted = blocking::run(move || allocations.into_iter().try_for_each(|id| results::delete(&shared, &runners, id))).await;
+        deleted.flatten().map_err(|source| NodeError::Directory { path: self.shared.config.alloc_root(), source })
     }
 
     /// Reads the logs of a task. A reader that follows ends when the task is dead and all was read.

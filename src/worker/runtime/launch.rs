@@ -84,6 +84,9 @@ pub struct ProcessPlan {
     /// `None`: the umask that the shim was started with.
     #[serde(default)]
     pub umask: Option<u32>,
+    /// What the process reads from its standard input before the end. It takes precedence over `interactive`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stdin: Vec<u8>,
 }
 
 /// How a virtual machine is controlled. See [`crate::machine`].

@@ -15,6 +15,7 @@ pub mod log_times;
 pub mod machine;
 pub mod program_pages;
 pub mod results;
+pub mod run_output;
 pub mod shim;
 pub mod umask;
 pub mod user;

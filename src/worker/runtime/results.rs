@@ -96,7 +96,7 @@ fn start_writing(file: &File) {
     unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
 }
 
-fn entries(root: &File, path: &Path) -> io::Result<Vec<(OsString, Metadata)>> {
+pub(crate) fn entries(root: &File, path: &Path) -> io::Result<Vec<(OsString, Metadata)>> {
     let mut entries = Vec::new();
     let Some(directory) = open(root, path, OFlag::O_DIRECTORY)? else { return Ok(entries) };
     for entry in fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))? {

@@ -10,6 +10,7 @@ use futures_util::stream::BoxStream;
 use super::{ExecInputs, ExecOutputs, ExecRequest, NodeError, NodeImages};
 use pannier_model::VolumeId;
 use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
+use pannier_model::run_result::{NodeResult, ResultRequest};
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_copy::CopyKey;
 use pannier_model::volume_move::PassRequest;
@@ -45,6 +46,9 @@ pub trait NodeDirectory: Send + Sync + 'static {
 pub trait RemoteNodes: Send + Sync + 'static {
     /// `target`: the path of a route below `/v1/client/`, with its query.
     fn send(&self, method: axum::http::Method, target: &str) -> BoxFuture<'_, axum::response::Response>;
+
+    /// The same for a PUT request with a body.
+    fn put(&self, target: &str, body: Vec<u8>) -> BoxFuture<'_, axum::response::Response>;
 }
 
 /// One node. Paths are relative to the allocation's directory, and paths that leave it are refused.
@@ -154,6 +158,16 @@ pub trait NodeApi: Send + Sync + 'static {
     /// complete.
     fn result(&self, _alloc: AllocId) -> BoxFuture<'_, Result<Option<ByteStream>, NodeError>> {
         Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// The results of runs for the beginning of the request.
+    fn results(&self, request: ResultRequest) -> BoxFuture<'_, Result<Vec<NodeResult>, NodeError>> {
+        Box::pin(std::future::ready(Ok(vec![NodeResult::Gone; request.wanted.len()])))
+    }
+
+    /// Deletes the output and the files in the results of these allocations.
+    fn delete_results(&self, _allocations: Vec<AllocId>) -> BoxFuture<'_, Result<(), NodeError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// One pass of the copier over a volume that moves away from this node.

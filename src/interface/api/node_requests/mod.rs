@@ -4,6 +4,7 @@ pub mod exec;
 pub mod files;
 pub mod images;
 pub mod log_search;
+pub mod results;
 pub(crate) mod routes;
 
 use std::sync::Arc;

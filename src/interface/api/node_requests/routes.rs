@@ -12,6 +12,8 @@ routes! {
     Get "/v1/client/fs/result/{alloc}" ReadFs(Allocation) Node [node_id] -> Binary = node_requests::files::result => "Read the result directory of an allocation as a tar archive";
     Get "/v1/client/fs/logs/{alloc}" ReadLogs(Allocation) Node [task type follow plain offset origin at times node_id] -> Either<Binary, StreamFrame> = node_requests::files::logs => "Read or follow a task's output";
     Get "/v1/client/fs/search/{alloc}" ReadLogs(Allocation) Node [task type text at] -> LogSearchResponse = node_requests::log_search::search => "Find the lines of a task's output that contain a text";
+    Put "/v1/client/results" LogManage Node [node_id] (Binary) -> Binary = node_requests::results::read => "Read the results of many runs on a node, for a server";
+    Put "/v1/client/results/delete" LogManage Node [node_id] (Binary) node_requests::results::delete => "Delete the results of runs on a node, for a server";
     Get "/v1/client/images" NodeRead Node [node_id] -> Vec<NodeImage> = node_requests::images::list => "List a node's container images";
     Put "/v1/client/images/pull" NodeWrite Node [node_id] (ImagePullRequest) -> NodeImage = node_requests::images::pull => "Pull an image from its registry";
     Put "/v1/client/images/import" NodeWrite Node [node_id] (ImageImportRequest) -> Vec<NodeImage> = node_requests::images::import => "Import images from an archive on the node";

@@ -64,6 +64,10 @@ impl RemoteNodes for Forwarder {
     fn send(&self, method: Method, target: &str) -> BoxFuture<'_, Response<Body>> {
         self.request(method, target, Vec::new())
     }
+
+    fn put(&self, target: &str, body: Vec<u8>) -> BoxFuture<'_, Response<Body>> {
+        self.request(Method::PUT, target, body)
+    }
 }
 
 impl Forwarder {

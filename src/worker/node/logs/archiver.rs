@@ -21,7 +21,7 @@ use crate::{beneath, disk_watch, retention};
 use pannier_logs::{CHUNK_SIZE, Chunk, Content, Header, Instance, Limits, Query, RETENTION};
 use pannier_model::AllocId;
 use pannier_model::log_settings::is_archived;
-use pannier_runtime::log_times;
+use pannier_runtime::{log_times, run_output};
 use pannier_util::atomic_file::Durability;
 use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
@@ -170,7 +170,7 @@ impl Pass<'_> {
 }
 
 pub(super) fn size_limit(shared: &Shared, used: u64) -> u64 {
-    retention::size_limit(&shared.config.client_dir(), used, shared.config.log_archive_size)
+    retention::log_limit(&shared.config.client_dir(), used, shared.config.log_archive_size)
 }
 
 /// Deletes what has expired or does not fit.
@@ -191,7 +191,9 @@ pub(super) fn delete(logs: &Logs, query: &Query) -> io::Result<()> {
     let views = logs.runners.ids().into_iter().filter_map(|id| logs.runners.view(id));
     for view in views.filter(|view| query.selects(&live::instance(shared, view))) {
         let (id, listed) = (view.assignment.allocation.id, live::list(shared, &view)?);
-        listed.iter().try_for_each(|log| erase(AllocDir::new(&shared.config.alloc_root(), id).root(), log))?;
+        let dirs = AllocDir::new(&shared.config.alloc_root(), id);
+        listed.iter().try_for_each(|log| erase(dirs.root(), log))?;
+        view.task_states.keys().try_for_each(|task| run_output::remove_beginnings(dirs.root(), task))?;
         let ends: Positions = listed.iter().map(|log| (log.stream_name(), (log.number, log.size))).collect();
         state.save(&file_of(id), &ends, Durability::Synced)?;
         archiver.held.remove(&id);

@@ -20,6 +20,7 @@ use pannier_runtime::log_times;
 use pannier_util::clock::Timestamp;
 
 pub use pannier_runtime::results::LOGS;
+pub use pannier_runtime::run_output::deletion_mark;
 
 /// Limits for one file: the bytes of its times, and the chunks of one pass.
 pub const MAX_TIMES: u64 = 16 << 20;
@@ -173,11 +174,6 @@ pub fn offer(shared: &Shared, view: &AllocView, instance: &Instance, archived: &
 fn notes_of(notes: &[Note], range: &Range<u64>) -> Vec<Note> {
     let first = notes.partition_point(|note| note.offset <= range.start).saturating_sub(1);
     notes[first..].iter().take_while(|note| note.offset < range.end).copied().collect()
-}
-
-/// The hidden file with the offset up to which a log was deleted.
-pub fn deletion_mark(log: &Path) -> PathBuf {
-    log_times::path_of(log).with_extension("deleted")
 }
 
 impl LogFile {

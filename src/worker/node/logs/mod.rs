@@ -261,10 +261,12 @@ impl Logs {
         Ok(found)
     }
 
-    /// Deletes what a job and its runs have written so far.
+    /// Deletes what a job and its runs have written so far, also from their results.
     pub async fn delete(&self, namespace: String, job: String) -> Result<(), LogsError> {
         let logs = self.clone();
-        Ok(blocking::run(move || archiver::delete(&logs, &Query { namespace, job, ..Query::default() })).await??)
+        let query = Query { namespace, job, ..Query::default() };
+        let delete = move || archiver::delete(&logs, &query).and_then(|()| crate::results::delete_output(&logs.shared, &query));
+        Ok(blocking::run(delete).await??)
     }
 
     pub async fn store_copies(&self, records: bytes::Bytes) -> Result<(), LogsError> {

@@ -1,41 +1,66 @@
-//! The result files of runs: what the tasks of a batch job leave in `alloc/data`.
+//! The results of runs: the output of each task's last start, and what the tasks of a batch job leave in `alloc/data`.
 //!
-//! They move to the archive when their allocation is removed. So a reader looks in the allocation first, and in the archive second.
-//! They are synced, with the logs, before the end of the run is journalled or reported.
+//! A result is synced, with the logs, before the end of the run is journalled or reported. It is read from the allocation's directory,
+//! and moves to the archive when that is removed. So a reader looks in the allocation first, and in the archive second.
+//!
+//! | module | job |
+//! |---|---|
+//! | `sizes` | records what a run has written, so that readers notice damage |
+//! | `archive`, `hour`, `keys` | keep the results of removed allocations |
+//! | `reading` | answers a server's request for many results |
+//! | `files` | reads one result directory |
+//! | `deletion` | deletes results for a user |
 
 mod archive;
+mod deletion;
+mod files;
+mod hour;
+mod keys;
+mod reading;
 mod sizes;
 
-use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Write};
-use std::os::fd::AsRawFd as _;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::errno::Errno;
-use nix::fcntl::OFlag;
-use nix::sys::stat::Mode;
-use tokio::sync::oneshot;
-
 pub use self::archive::ResultArchive;
+pub use self::deletion::{delete, delete_output};
+pub use self::files::{archived, export};
+use self::hour::{KeptFiles, ResultRecord};
+pub use self::reading::read;
 pub use self::sizes::{DamagedResult, Sizes};
 use crate::alloc_dir::AllocDir;
 use crate::alloc_runner::AllocView;
-use crate::error::NodeError;
 use crate::shared::Shared;
-use crate::volumes::export::Export;
-use crate::{disk_watch, retention, transfer};
-use pannier_files::confined::{self, Links};
-use pannier_files::confined_tar;
-use pannier_model::AllocId;
-use pannier_runtime::results::{FILES as RESULT_DIR, Written};
+use crate::{disk_watch, retention};
+use pannier_model::log_settings::is_archived;
+use pannier_model::run_result::NodeResult;
+use pannier_model::{AllocId, Text};
+use pannier_rpc::Assignment;
+use pannier_runtime::results::{FILES as RESULT_DIR, LOGS, Written};
+use pannier_runtime::run_output::TaskLogs;
 use pannier_util::blocking;
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
 
 /// Each sync occupies a thread while the disk is busy.
 pub const PARALLEL_SYNCS: usize = 32;
 
-/// The bytes of the three directories and the record of sizes that each kept result needs.
+/// The bytes of the three directories and the record of sizes that each kept result with files needs.
 const OVERHEAD: u64 = 4 * 4096;
+
+/// A file in the directory of an allocation whose result a user has deleted.
+const DELETED: &str = ".result-deleted";
+
+/// The name of the logs' directory while its allocation is removed.
+const REMOVED_LOGS: &str = ".removed-logs";
+
+/// Prepares a start of a task: its output replaces that of earlier starts in the result. Blocks.
+pub fn begin(allocation: &Path, task: &str) -> io::Result<()> {
+    Sizes::discard(allocation).or_log();
+    TaskLogs::list(allocation, task)?.mark_start()
+}
 
 /// Writes the logs and result files of a run to the disk. When the run `is_over`, this also records their sizes. Blocks.
 pub fn sync(allocation: &Path, is_over: bool) -> io::Result<()> {
@@ -50,39 +75,66 @@ pub fn sync(allocation: &Path, is_over: bool) -> io::Result<()> {
     written.sync(allocation)
 }
 
-/// Moves the result of a run to the archive, before its allocation's directory is removed. Blocks.
+/// Moves the result of a run to the archive. Its logs must have been archived, and its allocation's directory is removed next. Blocks.
 pub fn keep(shared: &Shared, view: &AllocView) {
-    if !view.assignment.job.job_type.is_batch() || shared.config.garbage.result_archive_size == Some(0) {
+    if !view.assignment.job.job_type.is_batch() {
         return;
     }
-    if let Err(error) = move_to_archive(shared, view) {
-        tracing::warn!(alloc = %view.assignment.allocation.id, %error, "cannot keep result files; they are lost with their allocation");
+    let id = view.assignment.allocation.id;
+    let allocation = directory_of(shared, id);
+    let _moving = lock(&shared.results.moving);
+    let is_wanted = shared.config.garbage.result_archive_size != Some(0) && !is_deleted(&allocation);
+    if is_wanted && let Err(error) = move_to_archive(shared, view, &allocation) {
+        tracing::warn!(alloc = %id, %error, "cannot keep the result of a run; it is lost with its allocation");
+    }
+    // The logs vanish all at once. Otherwise a part of them could pass for the whole output, also after a crash.
+    match fs::rename(allocation.join(LOGS), allocation.join(REMOVED_LOGS)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => tracing::warn!(alloc = %id, %error, "cannot set aside the logs of a run"),
+        _ => {}
     }
 }
 
-fn move_to_archive(shared: &Shared, view: &AllocView) -> io::Result<()> {
-    let id = view.assignment.allocation.id;
-    let dirs = AllocDir::new(&shared.config.alloc_root(), id);
-    // A successor has taken over the sticky disk, or an earlier attempt has moved the directory.
-    if open_in(dirs.root())?.is_none() {
+fn move_to_archive(shared: &Shared, view: &AllocView, allocation: &Path) -> io::Result<()> {
+    let Assignment { allocation: row, job } = &view.assignment;
+    let files = files_to_keep(shared, row.id, allocation)?;
+    let mut tasks: Vec<&Text> = Vec::new();
+    if has_logs(allocation)
+        && let Some(group) = job.group(&row.group)
+    {
+        // The user wants the logs of the other tasks deleted with their allocation.
+        tasks.extend(group.tasks.iter().filter(|task| is_archived(job, group, task)).map(|task| &task.name));
+    }
+    if tasks.is_empty() && files == KeptFiles::Gone {
         return Ok(());
     }
-    let directory = dirs.root().join(RESULT_DIR);
+    let output = |task: &Text| match reading::output_in(allocation, task) {
+        // There is no later attempt.
+        NodeResult::Unreadable(problem) => (task.clone(), NodeResult::Damaged(format!("{problem}; repeat the run"))),
+        other => (task.clone(), other),
+    };
     let ended = view.task_states.values().filter_map(|state| state.finished_at).max().unwrap_or_else(|| shared.now());
+    let record = ResultRecord { allocation: row.id, job: job.key.clone(), parent: job.parent_id.clone(), files, outputs: Vec::new() };
+    shared.results.add(ended, record, tasks.into_iter().map(output), allocation)
+}
+
+fn files_to_keep(shared: &Shared, id: AllocId, allocation: &Path) -> io::Result<KeptFiles> {
+    // A successor may have taken over the sticky disk, or an earlier attempt may have moved the directory.
+    let Some(directory) = files::open_in(allocation)? else { return Ok(KeptFiles::Gone) };
     // A result that has lost its files must not pass for an empty one.
-    if fs::read_dir(&directory)?.next().is_none() && Sizes::load(dirs.root()).is_ok_and(|sizes| !sizes.has_result_files()) {
-        return shared.results.add(id, ended, dirs.root(), 0);
+    if !files::has_entries(&directory)? && Sizes::load(allocation).is_ok_and(|sizes| !sizes.has_result_files()) {
+        return Ok(KeptFiles::Empty);
     }
-    let bytes = OVERHEAD + disk_watch::used_bytes(vec![directory.clone()]);
+    let bytes = OVERHEAD + disk_watch::used_bytes(vec![allocation.join(RESULT_DIR)]);
     // Such a result would push out all others, and then be deleted itself.
     if bytes > size_limit(shared, shared.results.size()? + bytes) {
-        return Err(io::Error::other(format!("{bytes} bytes are more than `result_archive_mb` or the free space allow")));
+        tracing::warn!(alloc = %id, bytes, "cannot keep result files: they are more than `result_archive_mb` or the free space allow");
+        return Ok(KeptFiles::Gone);
     }
-    shared.results.add(id, ended, dirs.root(), bytes)
+    Ok(KeptFiles::Directory { bytes })
 }
 
 fn size_limit(shared: &Shared, used: u64) -> u64 {
-    retention::size_limit(&shared.config.alloc_root(), used, shared.config.garbage.result_archive_size)
+    retention::result_limit(&shared.config.alloc_root(), used, shared.config.garbage.result_archive_size)
 }
 
 /// Deletes the results that have expired or do not fit.
@@ -98,89 +150,24 @@ pub async fn prune(shared: &Arc<Shared>) {
         expired.and(shrunk)
     };
     if let Err(error) = blocking::run(delete).await.flatten() {
-        tracing::warn!(%error, "cannot delete old result files");
+        tracing::warn!(%error, "cannot delete old results");
     }
 }
 
-/// The directory that stands for the allocation's own one, if its result has moved to the archive.
-pub fn archived(shared: &Shared, id: AllocId) -> io::Result<Option<PathBuf>> {
-    if AllocDir::new(&shared.config.alloc_root(), id).root().join(RESULT_DIR).exists() {
-        return Ok(None);
-    }
-    shared.results.find(id)
+fn directory_of(shared: &Shared, id: AllocId) -> PathBuf {
+    AllocDir::new(&shared.config.alloc_root(), id).root().to_owned()
 }
 
-/// The result as a tar archive. `None`: this node does not have it any more.
-pub async fn export(shared: &Arc<Shared>, id: AllocId) -> Result<Option<Export>, NodeError> {
-    let alloc_root = shared.config.alloc_root();
-    let failed = |source| NodeError::Directory { path: alloc_root.clone(), source };
-    let searching = Arc::clone(shared);
-    let directory = match blocking::run(move || open(&searching, id)).await.flatten().map_err(failed)? {
-        Found::Directory(directory, sizes) => {
-            let sizes = sizes?;
-            let checked = blocking::run(move || sizes.check_result_files(&path_of(&directory)).map(|()| directory));
-            Some(checked.await.map_err(failed)??)
-        }
-        Found::Empty => None,
-        Found::Nothing => return Ok(None),
-    };
-    let shared = Arc::clone(shared);
-    let (sender, outcome) = oneshot::channel();
-    let archive = transfer::piped(move |output| {
-        let written = match directory {
-            Some(directory) => write_tar(&shared, id, &directory, output),
-            None => tar::Builder::new(output).finish(),
-        };
-        // The reader may have left.
-        let _ = sender.send(written);
-    });
-    Ok(Some(Export { archive: archive.map_err(failed)?, outcome }))
+/// Whether a result is read from this directory of its allocation, and not from the archive.
+fn holds_result(allocation: &Path) -> bool {
+    // In this order, because the removal that follows the renaming of the logs also removes the mark.
+    !is_deleted(allocation) && has_logs(allocation)
 }
 
-/// The open directory stays the same one if it moves to the archive meanwhile.
-fn path_of(directory: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
+fn has_logs(allocation: &Path) -> bool {
+    fs::symlink_metadata(allocation.join(LOGS)).is_ok_and(|found| found.is_dir())
 }
 
-fn write_tar(shared: &Shared, id: AllocId, directory: &File, output: &mut dyn Write) -> io::Result<()> {
-    confined_tar::write(&path_of(directory), confined_tar::Fidelity::Portable, &mut BufWriter::new(output))?;
-    match open(shared, id)? {
-        Found::Directory(..) | Found::Empty => Ok(()),
-        Found::Nothing => Err(io::Error::other("the result files were deleted while they were read")),
-    }
-}
-
-/// What this node has of a result.
-enum Found {
-    Directory(File, Result<Sizes, DamagedResult>),
-    Empty,
-    Nothing,
-}
-
-fn open(shared: &Shared, id: AllocId) -> io::Result<Found> {
-    let find_in = |allocation: &Path| -> io::Result<Option<Found>> {
-        // The record is read first, because a removal deletes it after the directory has moved.
-        let sizes = Sizes::load(allocation);
-        Ok(open_in(allocation)?.map(|directory| Found::Directory(directory, sizes)))
-    };
-    if let Some(found) = find_in(AllocDir::new(&shared.config.alloc_root(), id).root())? {
-        return Ok(found);
-    }
-    if let Some(kept) = shared.results.find(id)? {
-        return Ok(find_in(&kept)?.unwrap_or(Found::Nothing));
-    }
-    Ok(if shared.results.was_empty(id)? { Found::Empty } else { Found::Nothing })
-}
-
-/// Opens the result directory below that of an allocation. A link that a task has put in its place counts as nothing.
-fn open_in(allocation: &Path) -> io::Result<Option<File>> {
-    let root = match File::open(allocation) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        root => root?,
-    };
-    match confined::open_at(root, Path::new(RESULT_DIR), OFlag::O_RDONLY | OFlag::O_DIRECTORY, Mode::empty(), Links::Refused) {
-        Ok(directory) => Ok(Some(directory.into())),
-        Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+fn is_deleted(allocation: &Path) -> bool {
+    allocation.join(DELETED).exists()
 }

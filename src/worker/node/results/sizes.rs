@@ -10,8 +10,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::logs::live::deletion_mark;
 use pannier_runtime::results::{FILES, LOGS};
+use pannier_runtime::run_output::deletion_mark;
 use pannier_util::atomic_file::{self, Durability, Mode};
 
 pub(super) const RECORD: &str = ".result-sizes";
@@ -45,7 +45,7 @@ impl Sizes {
     }
 
     /// Removes the record of a run that starts again.
-    pub fn discard(allocation: &Path) -> io::Result<()> {
+    pub(super) fn discard(allocation: &Path) -> io::Result<()> {
         match fs::remove_file(allocation.join(RECORD)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -65,6 +65,11 @@ impl Sizes {
 
     pub(super) fn has_result_files(&self) -> bool {
         self.files.keys().any(|path| path.starts_with(FILES))
+    }
+
+    /// The bytes of all result files.
+    pub(super) fn result_bytes(&self) -> u64 {
+        self.files.iter().filter(|(path, _)| path.starts_with(FILES)).map(|(_, size)| *size).fold(0, u64::saturating_add)
     }
 
     /// Checks that the file at `path` may have `found` bytes.

@@ -1,4 +1,4 @@
-//! Puts the input files of a run into `alloc/input`. The node caches them, so that the runs of a batch share one download.
+//! Puts the input files and directories of a run into `alloc/input`. The node caches them, so that the runs of a batch share one download.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -10,11 +10,13 @@ use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
 use crate::alloc_dir::{self, AllocDir};
 use crate::shared::Shared;
+use pannier_artifacts::Destination;
 use pannier_model::event_kind::DRIVER;
 use pannier_model::run::InputFile;
 use pannier_model::{AllocId, Text};
 use pannier_rpc::LinkError;
 use pannier_rpc::stored_files::InputRequest;
+use pannier_runtime::results::Written;
 use pannier_util::backoff::Backoff;
 use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
@@ -47,6 +49,10 @@ pub(super) async fn fetch(request: &LaunchRequest) -> Result<(), LaunchFailure> 
         let file = check(name, input)?;
         download_with_retries(request, name, file).await?;
         let cached = request.shared.inputs.path(file.id);
+        if run.input_directories.contains(name) {
+            Box::pin(unpack(&request.shared, &cached, &staging.0, name)).await?;
+            continue;
+        }
         let target = staging.0.join(&**name);
         let copied = blocking::run(move || copy(&cached, &target)).await.map_err(setup_failure)?;
         copied.map_err(setup_failure)?;
@@ -94,6 +100,39 @@ fn copy(cached: &Path, target: &Path) -> io::Result<()> {
     fs::File::open(target)?.sync_all()
 }
 
+/// Unpacks the archive in the file `cached` to the directory `name` in `staging`.
+async fn unpack(shared: &Shared, cached: &Path, staging: &Path, name: &str) -> Result<(), LaunchFailure> {
+    let archive = fs::File::open(cached).map_err(setup_failure)?;
+    let destination = Destination { root: staging.to_owned(), path: name.into(), owner: None };
+    if let Err(problem) = shared.artifacts.unpack_tar(archive, &destination).await {
+        let problem = format!("cannot unpack the input directory {name:?}, which must be a tar archive, plain or gzip: {problem}");
+        return Err(LaunchFailure::transient(FailureKind::Artifact, problem));
+    }
+    blocking::run(move || finish_directory(&destination.root, destination.path)).await.flatten().map_err(setup_failure)
+}
+
+/// Makes an unpacked `directory` below `root` readable for the users of all tasks, and syncs its files, as [`copy`] does for one file.
+fn finish_directory(root: &Path, directory: PathBuf) -> io::Result<()> {
+    let mut written = Written::default();
+    let mut unvisited = vec![directory];
+    while let Some(name) = unvisited.pop() {
+        let path = root.join(&name);
+        // Links are left alone. No task can reach the staging directory, so no entry becomes one meanwhile.
+        let found = fs::symlink_metadata(&path)?;
+        if found.is_dir() {
+            fs::set_permissions(&path, Permissions::from_mode(0o755))?;
+            for entry in fs::read_dir(&path)? {
+                unvisited.push(name.join(entry?.file_name()));
+            }
+        } else if found.is_file() {
+            let is_executable = found.permissions().mode() & 0o111 != 0;
+            fs::set_permissions(&path, Permissions::from_mode(if is_executable { 0o755 } else { 0o644 }))?;
+            written.files.push((name, found.len()));
+        }
+    }
+    written.sync(root)
+}
+
 fn setup_failure(error: io::Error) -> LaunchFailure {
     LaunchFailure::transient(FailureKind::Setup, format!("cannot write the input files: {error}"))
 }
@@ -134,4 +173,23 @@ async fn download(shared: &Shared, allocation: AllocId, name: &Text, file: Hashe
         }
     }
     Ok(shared.inputs.finish(partial, file).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unpacked_directory_becomes_readable_but_nothing_behind_its_links() {
+        let root = tempfile::tempdir().unwrap();
+        alloc_dir::make(&root.path().join("in/deep"), 0o700).unwrap();
+        for (name, mode) in [("in/deep/text", 0o600), ("in/program", 0o700), ("outside", 0o600)] {
+            fs::write(root.path().join(name), "x").unwrap();
+            fs::set_permissions(root.path().join(name), Permissions::from_mode(mode)).unwrap();
+        }
+        std::os::unix::fs::symlink("../outside", root.path().join("in/link")).unwrap();
+        finish_directory(root.path(), "in".into()).unwrap();
+        let mode = |name: &str| root.path().join(name).metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!(["in/deep", "in/deep/text", "in/program", "outside"].map(mode), [0o755, 0o644, 0o755, 0o600]);
+    }
 }

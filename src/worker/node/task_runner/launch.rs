@@ -5,6 +5,7 @@ mod failure;
 mod node_meta;
 mod request;
 mod scripts;
+mod stdin;
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixListener;
@@ -281,6 +282,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     host_dns::apply(request, &*driver, &mut context)?;
     let mut plan = driver.prepare(&context).await.map_err(|error| request.preparation_failure(error))?;
     scripts::restore(request, &set_up.env, &mut plan)?;
+    stdin::connect(request, &mut plan)?;
     if let Some(disk) = known_disk {
         let remembered = Box::pin(disk.remember()).await;
         remembered.map_err(|error| LaunchFailure::transient(FailureKind::Setup, format!("cannot record the boot disk: {error}")))?;

@@ -1,5 +1,6 @@
 //! Starts a prepared task, with the steps that depend on whether it has run before.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use super::pre_start::{self, Readiness};
 use crate::alloc_dir::AllocDir;
 use crate::anonymous_volumes::remote::{self, FetchError};
 use crate::anonymous_volumes::{late, written};
-use crate::results::Sizes;
+use crate::results;
 use pannier_isolation::plan::MountKind;
 use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind::DRIVER;
@@ -55,7 +56,10 @@ pub(super) async fn start(
     };
     let Assignment { allocation, job } = &request.assignment;
     if job.group(&allocation.group).is_some_and(|group| job.runs_to_end(group)) {
-        Sizes::discard(request.dirs.root()).or_log();
+        if let Err(error) = begin_result(request).await {
+            discard(&plan);
+            return Err(LaunchFailure::transient(FailureKind::Setup, format!("cannot record where the task's output begins: {error}")));
+        }
         plan.results = Some(request.dirs.root().to_owned());
     }
     let handle = request.shared.runtime.launch(&plan).await?;
@@ -64,6 +68,12 @@ pub(super) async fn start(
         request.events.warn(DRIVER, &format!("a command of `post_start` {error}"));
     }
     Ok(Some(handle))
+}
+
+async fn begin_result(request: &LaunchRequest) -> io::Result<()> {
+    let allocation = request.dirs.root().to_owned();
+    let task = request.task.clone();
+    blocking::run(move || results::begin(&allocation, &task)).await.flatten()
 }
 
 /// Removes the run directory of a plan that is not launched.

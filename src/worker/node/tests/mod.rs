@@ -31,6 +31,7 @@ mod offline;
 mod offline_restarts;
 mod offline_reverts;
 mod reboots;
+mod results;
 mod rolling_restarts;
 mod servers;
 mod services;

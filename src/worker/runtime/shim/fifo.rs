@@ -61,6 +61,13 @@ impl LogStream {
         Ok(Self { fifo: terminal.ours, files, _terminal: Some(terminal.theirs), loss: None })
     }
 
+    /// See [`LogFiles::keep_result_in`].
+    pub fn keep_result_in(&mut self, allocation: &Path) {
+        if let Some(files) = &mut self.files {
+            files.keep_result_in(allocation);
+        }
+    }
+
     pub fn fd(&self) -> BorrowedFd<'_> {
         self.fifo.as_fd()
     }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use crate::launch::LogPlan;
 use crate::log_times::{self, LogTimes};
+use crate::run_output::TaskLogs;
 use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 
@@ -25,6 +26,10 @@ pub struct LogFiles {
     dir: PathBuf,
     /// Where readers look for the directory.
     planned_dir: PathBuf,
+    /// The directory of the allocation, if the output is the result of a run.
+    results: Option<PathBuf>,
+    task: String,
+    stream: String,
     /// `<task>.<stream>.`
     prefix: String,
     max_files: u64,
@@ -55,6 +60,9 @@ impl LogFiles {
             _directory: directory,
             dir,
             planned_dir: plan.dir.clone(),
+            results: None,
+            task: plan.task.clone(),
+            stream: stream.to_owned(),
             prefix,
             max_files,
             max_size: plan.max_file_size.max(1),
@@ -64,6 +72,11 @@ impl LogFiles {
             size,
             times: LogTimes::default(),
         })
+    }
+
+    /// Makes the rotation keep the beginning of the output, which is the result of the run in this `allocation`'s directory.
+    pub fn keep_result_in(&mut self, allocation: &Path) {
+        self.results = Some(allocation.to_owned());
     }
 
     /// Appends data. If there is a line break near the size limit, the next file starts after it, so that most lines stay in one file.
@@ -120,6 +133,12 @@ impl LogFiles {
         // Changed only after success: repeated failures must not make existing files count as old.
         (self.current, self.index) = (file, next);
         let oldest_kept = (self.index + 1).saturating_sub(self.max_files);
+        if oldest_kept > 0
+            && let Some(allocation) = &self.results
+        {
+            // After an error, the result has a gap and is marked as cut.
+            TaskLogs::list(allocation, &self.task).and_then(|logs| logs.save_beginning(&self.stream, oldest_kept)).or_log();
+        }
         for index in indexes(&self.dir, &self.prefix)?.into_iter().filter(|index| *index < oldest_kept) {
             // Errors are ignored: the file may be deleted already.
             let log = self.dir.join(format!("{}{index}", self.prefix));

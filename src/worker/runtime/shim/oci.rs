@@ -45,7 +45,7 @@ pub(super) fn run(process: &ProcessPlan, runtime: &Path) -> io::Result<ProcessPl
     argv.extend(["run".to_owned(), "--bundle".to_owned(), run_dir.display().to_string()]);
     argv.extend(is_in_memory(Path::new("/")).then(|| "--no-pivot".to_owned()));
     argv.push(container_id(&run_dir));
-    Ok(ProcessPlan { interactive: process.interactive, terminal: process.terminal, ..host_process(argv) })
+    Ok(ProcessPlan { interactive: process.interactive, terminal: process.terminal, stdin: process.stdin.clone(), ..host_process(argv) })
 }
 
 /// The plan for a runtime process that runs another command in the container.

@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use super::child::{ChildPlan, Role, Stage};
 use super::exec::handover;
@@ -132,7 +134,7 @@ impl Forked {
         umask: libc::mode_t,
         enter: impl FnOnce() -> Result<(Option<OriginalNamespaces>, Option<Sandbox>), SpawnError>,
     ) -> Result<Self, SpawnError> {
-        let mut output = Output::open(plan, process.interactive)?;
+        let mut output = Output::open(plan, process)?;
         if matches!(Builtin::parse(&process.argv), Some(Builtin::Wait { .. })) {
             output.stdin = handover::listen()?;
         }
@@ -292,16 +294,32 @@ pub struct Output {
 }
 
 impl Output {
-    fn open(plan: &ShimPlan, interactive: bool) -> io::Result<Self> {
+    fn open(plan: &ShimPlan, process: &ProcessPlan) -> io::Result<Self> {
         let run_dir = &plan.launch.run_dir;
         let null = || OpenOptions::new().read(true).write(true).open("/dev/null");
-        let stdin = if interactive { fifo::open_silent_input(run_dir)? } else { null()? };
+        let stdin = if !process.stdin.is_empty() {
+            sealed_input(&process.stdin)?
+        } else if process.interactive {
+            fifo::open_silent_input(run_dir)?
+        } else {
+            null()?
+        };
         if plan.launch.logs.disabled {
             return Ok(Self { stdin, stdout: null()?, stderr: null()?, is_own: false });
         }
         let (stdout, stderr) = (fifo::open_for_task(run_dir, "stdout")?, fifo::open_for_task(run_dir, "stderr")?);
         Ok(Self { stdin, stdout, stderr, is_own: true })
     }
+}
+
+/// A file in memory that nobody can change. Unlike a pipe it needs no writer, so it is complete even if the shim dies.
+fn sealed_input(content: &[u8]) -> io::Result<File> {
+    let mut file = File::from(memfd_create("stdin", MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?);
+    file.write_all(content)?;
+    file.rewind()?;
+    let seals = SealFlag::F_SEAL_WRITE | SealFlag::F_SEAL_GROW | SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_SEAL;
+    fcntl(&file, FcntlArg::F_ADD_SEALS(seals))?;
+    Ok(file)
 }
 
 fn prepare(
@@ -344,6 +362,13 @@ fn prepare(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_given_input_is_read_to_its_end_and_cannot_be_changed() {
+        let mut input = sealed_input(b"one\ntwo").unwrap();
+        input.write_all(b"x").unwrap_err();
+        assert_eq!(io::read_to_string(input).unwrap(), "one\ntwo");
+    }
 
     #[test]
     fn messages_say_what_was_tried() {

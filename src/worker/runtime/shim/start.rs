@@ -27,6 +27,7 @@ use super::task::Task;
 use super::{ShimArgs, Work, identity, inherited};
 use crate::driver::ExitRecord;
 use crate::launch::LaunchKind;
+use crate::run_output::STREAMS;
 use pannier_util::clock::Timestamp;
 use pannier_util::open_files;
 
@@ -187,11 +188,15 @@ impl Locked {
         if logs.disabled {
             return Ok(Vec::new());
         }
-        ["stdout", "stderr"]
-            .iter()
-            .map(|stream| LogStream::open(&self.plan.launch.run_dir, logs, stream))
-            .collect::<io::Result<_>>()
-            .map_err(ShimError::io("cannot open the logs"))
+        let mut streams = Vec::new();
+        for name in STREAMS {
+            let mut stream = LogStream::open(&self.plan.launch.run_dir, logs, name).map_err(ShimError::io("cannot open the logs"))?;
+            if let Some(allocation) = &self.plan.launch.results {
+                stream.keep_result_in(allocation);
+            }
+            streams.push(stream);
+        }
+        Ok(streams)
     }
 }
 
