@@ -18,7 +18,7 @@ const UNRECORDED: &[&str] = &[
     // These change nothing.
     "/v1/jobs/parse", "/v1/jobs/statuses", "/v1/validate/job", "/v1/job/{*id}/plan", "/v1/apply/plan", "/v1/operator/snapshot/plan",
     "/v1/search", "/v1/search/fuzzy", "/v1/system/reconcile/summaries", "/v1/service/{name}/{id}", "/v1/agent/servers",
-    "/v1/images/target", "/v1/client/images/missing/{namespace}",
+    "/v1/images/target", "/v1/client/images/missing/{namespace}", "/v1/client/results",
     // These are streams, or parts of an upload.
     "/v1/job/{*id}/action", "/v1/client/allocation/{id}/exec", "/v1/agent/program", "/v1/operator/upgrades/program",
     "/v1/client/images/upload/{namespace}", "/v1/inputs",

@@ -154,6 +154,21 @@ impl Fetcher {
         place(&self.placer, &placement, Input::File(archive)).await.map_err(|problem| problem.to_string())
     }
 
+    /// Unpacks a user's tar archive, compressed or not, with the limits of artifacts.
+    pub async fn unpack_tar(&self, archive: File, destination: &Destination) -> Result<(), String> {
+        let placement = Placement {
+            root: destination.root.clone(),
+            destination: destination.path.clone(),
+            one_file: false,
+            content: Content::Tar,
+            directory: String::new(),
+            owner: destination.owner,
+            max_bytes: self.options.decompression_size_limit,
+            max_entries: self.options.decompression_file_count_limit,
+        };
+        place(&self.placer, &placement, Input::File(archive)).await.map_err(|problem| problem.to_string())
+    }
+
     async fn stage(&self, request: &Request, plan: &Plan, progress: &(dyn Fn(u64) + Sync)) -> Result<Option<Staged>, Problem> {
         let expected = self.checksum(request, plan).await?;
         if plan.content == Content::File && is_there(request.destination.root.clone(), target(request, plan), expected.clone()).await {
