@@ -104,6 +104,7 @@ pub use jobs::report as job_report;
 pub use jobs::result as job_result;
 pub use jobs::run;
 pub use jobs::run_archive;
+pub use jobs::run_result;
 pub use jobs::run_text;
 pub use jobs::secret_references;
 pub use jobs::shared_data;

@@ -32,7 +32,13 @@ impl JobWatches {
                 sender.send_replace(());
             }
         }
-        let jobs = changes.iter().flat_map(|entry| &entry.changes).filter_map(job_of);
+        self.wake_each(changes.iter().flat_map(|entry| &entry.changes).filter_map(job_of));
+    }
+
+    pub fn wake_each<'a>(&self, jobs: impl Iterator<Item = &'a JobKey>) {
+        if self.senders.is_empty() {
+            return;
+        }
         for sender in jobs.filter_map(|key| self.senders.get(key)) {
             sender.send_replace(());
         }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::State;
-use pannier_model::job_result::JobResult;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey};
 
 /// The lower and the upper bound of keys.
@@ -60,10 +59,6 @@ impl CreationOrder {
 impl State {
     pub fn jobs_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<Job>> {
         self.jobs.range(range).map(|(_, row)| row)
-    }
-
-    pub fn job_results_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<JobResult>> {
-        self.job_results.range(range).map(|(_, row)| row)
     }
 
     /// By `create_index`, then by id.

@@ -3,12 +3,12 @@
 //! A write that needs no decision of the server is a plain [`Command`]. Every other write has a type in this file.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::alert_requests::{PutAlertChannel, SavedAlertChannel, TestAlertChannel};
 use super::backup_requests::{BackupsChanged, ChangeBackups};
-use super::batch_requests::{BatchDispatched, BatchRetried, CancelBatch, DispatchBatch, RetryBatch};
+use super::batch_requests::{BatchDispatched, BatchRetried, BatchStarted, CancelBatch, DispatchBatch, RefusedRun, RetryBatch, StartBatch};
 use super::maintenance_requests::{CheckMaintenance, DrainWithVolumes, MaintenanceReport, MaintenanceStart, StartMaintenance};
 use super::restart_requests::RestartJob;
 use super::{Command, Rejection, Submission};
@@ -73,6 +73,7 @@ operations! {
     RevertJob -> Registered,
     DispatchJob -> Dispatched,
     DispatchBatch -> BatchDispatched,
+    StartBatch -> Result<BatchStarted, RefusedRun>,
     CancelBatch -> u64,
     RetryBatch -> BatchRetried,
     ForcePeriodicJob -> Registered,
@@ -134,6 +135,9 @@ pub enum ServerError {
     /// The same request can succeed when the work that the text names has ended.
     #[error("{0}")]
     Busy(String),
+    /// The request needs a feature that not all servers have yet.
+    #[error("{0}")]
+    NotSupported(Cow<'static, str>),
 }
 
 /// It has no `Debug`, because a sink has secrets.
@@ -214,6 +218,9 @@ pub struct DispatchInput {
     pub meta: BTreeMap<Text, Text>,
     /// By file name.
     pub inputs: BTreeMap<Text, InputFile>,
+    /// The names in `inputs` that are tar archives. The node unpacks each into a directory of that name.
+    pub input_directories: BTreeSet<Text>,
+    pub stdin: Vec<u8>,
     pub literal: Literal,
     /// Comes before the time in the child's id.
     pub id_prefix: String,

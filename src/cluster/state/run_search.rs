@@ -1,11 +1,13 @@
-//! Finds records of runs. In one state, each record is in one place: with its job, among the unarchived ones, or in a segment.
+//! Finds records of runs. In one state, each record is in one place: with its job, in its batch if it has no job, among the unarchived
+//! ones, or in a segment.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::State;
+use crate::runs::{JoblessEnd, JoblessRun};
 use pannier_model::JobKey;
-use pannier_model::run::RunRecord;
+use pannier_model::run::{IMAGE_RUN_PREFIX, RunRecord, RunStatus};
 use pannier_model::run_archive::{RunCursor, RunPage, RunQuery};
 
 /// Limits the cost of a page when few jobs match.
@@ -45,6 +47,12 @@ impl RunSearch {
         }
     }
 
+    /// Leaves the records from this position on to a later page.
+    fn end_at(&mut self, position: RunCursor) {
+        self.found.retain(|found, _| *found < position);
+        self.next = Some(position);
+    }
+
     pub fn into_page(self) -> RunPage {
         RunPage { records: self.found.into_values().collect(), next: self.next, unreadable: 0 }
     }
@@ -55,8 +63,9 @@ impl State {
     pub fn recent_run(&self, key: &JobKey) -> Option<RunRecord> {
         let current = self.job(key).and_then(|job| self.run_record(job));
         let first_index = self.namespace_start_index(&key.namespace);
-        current
-            .or_else(|| self.unarchived_run(key).filter(|record| record.start_index >= first_index).map(|record| RunRecord::clone(record)))
+        let without_job = || self.runs.jobless.get(key).and_then(|(run, end)| self.runs.jobless_record(key, run, end));
+        let unarchived = || self.unarchived_run(key).map(|record| RunRecord::clone(record));
+        current.or_else(|| without_job().or_else(unarchived).filter(|record| record.start_index >= first_index))
     }
 
     /// Searches all records that are not in segments.
@@ -65,7 +74,8 @@ impl State {
         let mut search = RunSearch { query: query.clone(), first_index, found: BTreeMap::new(), next: None };
         // The id of a child begins with that of its parent.
         let batch = query.batch.as_ref().and_then(|id| self.batch(&query.namespace, id));
-        let prefix = query.job.as_deref().or(batch.map(|batch| &*batch.parent.id)).unwrap_or_default();
+        let of_batch = batch.map(|batch| if batch.is_of_images { IMAGE_RUN_PREFIX } else { &*batch.parent.id });
+        let prefix = query.job.as_deref().or(of_batch).unwrap_or_default();
         let first_id = query.cursor.as_ref().map_or(prefix, |cursor| Ord::max(prefix, &*cursor.id));
         let first = JobKey::new(query.namespace.clone(), first_id);
         let is_in_range = |key: &JobKey| key.namespace == query.namespace && key.id.starts_with(prefix);
@@ -85,6 +95,15 @@ impl State {
                 break;
             }
         }
+        let jobless = &self.runs.jobless;
+        if query.status.is_none_or(|status| status == RunStatus::Queued) {
+            let waiting = jobless.waiting.range(first.clone()..).take_while(|(key, _)| is_in_range(key));
+            self.search_jobless(&mut search, waiting.map(|(key, run)| (key, &**run, None)));
+        }
+        if query.status.is_none_or(|status| matches!(status, RunStatus::Cancelled | RunStatus::Failed)) {
+            let ended = jobless.ended.range(first.clone()..).take_while(|(key, _)| is_in_range(key));
+            self.search_jobless(&mut search, ended.map(|(key, (run, end))| (key, &**run, Some(&**end))));
+        }
         for record in self.unarchived_runs_from(&first).take_while(|record| is_in_range(&record.key)) {
             if search.next.as_ref().is_some_and(|next| next.id < record.key.id) {
                 break;
@@ -92,5 +111,36 @@ impl State {
             search.offer(record);
         }
         search
+    }
+
+    /// `runs` are in the order of their keys.
+    fn search_jobless<'a>(&self, search: &mut RunSearch, runs: impl Iterator<Item = (&'a JobKey, &'a JoblessRun, Option<&'a JoblessEnd>)>) {
+        let wanted_batch = search.query.batch.as_ref().map(|id| (search.query.namespace.clone(), id.clone()));
+        if wanted_batch.is_some_and(|key| self.runs.batches.get(&key).is_none_or(|stored| stored.jobless_runs == 0)) {
+            return;
+        }
+        for (examined, (key, run, end)) in runs.enumerate() {
+            let position = RunCursor { id: key.id.clone(), start_index: 0 };
+            if search.ends_before(&position) {
+                return;
+            }
+            if examined == MAX_EXAMINED_JOBS {
+                search.end_at(position);
+                return;
+            }
+            if self.may_match(&search.query, key, run, end)
+                && let Some(record) = self.runs.jobless_record(key, run, end)
+            {
+                search.offer(&record);
+            }
+        }
+    }
+
+    /// The part of [`RunQuery::matches`] that needs no record.
+    fn may_match(&self, query: &RunQuery, key: &JobKey, run: &JoblessRun, end: Option<&JoblessEnd>) -> bool {
+        let parent = || self.runs.batches.get(&run.batch_key(key)).map(|stored| &stored.batch.parent.id);
+        query.batch.as_ref().is_none_or(|batch| *batch == run.origin.batch)
+            && query.status.is_none_or(|status| status == end.map_or(RunStatus::Queued, JoblessEnd::status))
+            && query.job.as_ref().is_none_or(|job| *job == key.id || Some(job) == parent())
     }
 }

@@ -8,11 +8,15 @@ use pannier_model::plan::PlacementMetrics;
 use pannier_model::{Evaluation, Job, JobKey};
 
 impl State {
-    /// Compares a child with the specification before it in the table, which is that of a sibling or of its parent.
+    /// Compares a child or the run of a batch with the specification before it in the table, which is that of a sibling or of its parent.
     pub(super) fn share_with_family(&self, job: &mut Job) {
-        let Some(parent_id) = &mut job.parent_id else { return };
+        if job.parent_id.is_none() && job.batch_item().is_none() {
+            return;
+        }
         let Some((_, other)) = self.specifications.range(..(job.key.clone(), u64::MAX)).next_back() else { return };
-        share(parent_id, other.parent_id.as_ref().unwrap_or(&other.key.id));
+        if let Some(parent_id) = &mut job.parent_id {
+            share(parent_id, other.parent_id.as_ref().unwrap_or(&other.key.id));
+        }
         share(&mut job.key.namespace, &other.key.namespace);
         share(&mut job.name, &job.key.id);
         share(&mut job.region, &other.region);

@@ -77,6 +77,7 @@ pub(super) enum Row {
     RootKey(u64, Arc<RootKey>),
     Namespace(Arc<Namespace>),
     VersionTag(JobKey, u64, Arc<VersionTag>),
+    /// Only servers before 0.18 write it.
     JobResult(Arc<JobResult>),
     Object(AnyObject),
     /// With the position of its group in the job's newest version.
@@ -115,7 +116,6 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         launches,
         dispatches,
         scaling_events,
-        job_results,
         signing_keys,
         nodes,
         allocations,
@@ -189,7 +189,6 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         .chain(root_keys.iter().map(|(index, key)| Row::RootKey(*index, Arc::clone(key))))
         .chain(state.objects::<Namespace>().map(|row| Row::Namespace(Arc::clone(row))))
         .chain(version_tags.iter().map(|((key, index), tag)| Row::VersionTag(key.clone(), *index, Arc::clone(tag))))
-        .chain(job_results.values().map(|row| Row::JobResult(Arc::clone(row))))
         .chain(workflows.by_job.iter().flat_map(|(key, workflow)| {
             workflow.steps.iter().map(move |(position, step)| Row::Step(key.clone(), *position as u32, Arc::clone(step)))
         }))
@@ -367,9 +366,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, unindexed: &mut Vec<
         Row::VersionTag(key, index, tag) => {
             state.version_tags.insert((key, index), tag);
         }
-        Row::JobResult(row) => {
-            state.job_results.insert(row.key.clone(), row);
-        }
+        Row::JobResult(_) => {}
         Row::Step(key, position, step) => {
             state.workflows.by_job.entry(key).or_default().steps.insert(position as usize, step);
         }

@@ -92,7 +92,7 @@ impl Store {
         nodes.entry(node).or_insert_with(|| watch::Sender::new(())).subscribe()
     }
 
-    /// Changes with the job, its allocations and its evaluations.
+    /// Changes with the job, its allocations and its evaluations. For a run without a job, it changes when the run stops waiting.
     pub fn watch_job(&self, key: &JobKey) -> watch::Receiver<()> {
         lock(&self.jobs).subscribe(key)
     }
@@ -149,6 +149,9 @@ impl Store {
             self.wake_peers(&before, &state);
         }
         lock(&self.jobs).wake(&changes, replaced);
+        if !replaced {
+            lock(&self.jobs).wake_each(state.runs_that_have_left_queues(&before));
+        }
         // It is not an error if nobody listens.
         let _ = self.feed.send(Publication { state: Arc::clone(&state), changes: changes.into(), replaced });
         if replaced {

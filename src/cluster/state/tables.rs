@@ -26,7 +26,6 @@ use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::download::Purpose;
 use pannier_model::fit::Usage;
 pub use pannier_model::job_report::Submission;
-use pannier_model::job_result::JobResult;
 use pannier_model::scaling::ScalingEvents;
 use pannier_model::scheduler_config::SchedulerConfig;
 use pannier_model::security::ClusterSecurity;
@@ -71,8 +70,6 @@ pub struct State {
     pub(super) dispatch_tokens: OrdMap<JobKey, (JobKey, Text)>,
     /// The events of each registered job.
     pub(super) scaling_events: OrdMap<JobKey, Arc<ScalingEvents>>,
-    /// The results of jobs that were collected soon after their end.
-    pub(super) job_results: OrdMap<JobKey, Arc<JobResult>>,
     /// By the index at which they were added. The newest key signs, all keys verify.
     pub(super) signing_keys: OrdMap<u64, Arc<SigningKey>>,
     pub(super) nodes: OrdMap<NodeId, Arc<Node>>,
@@ -193,11 +190,6 @@ impl State {
     /// All jobs by namespace and id. Each run is a job, so work that repeats should use [`Self::jobs_with`].
     pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Arc<Job>> {
         self.jobs.values()
-    }
-
-    /// The results of jobs that were collected soon after their end, by namespace and id.
-    pub fn job_results(&self) -> impl Iterator<Item = &Arc<JobResult>> {
-        self.job_results.values()
     }
 
     /// The jobs that a periodic or parameterized job launched, by id.

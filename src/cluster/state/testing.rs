@@ -41,7 +41,8 @@ impl State {
             let eval_id = EvalId(1_000_000 + u128::from(ordinal));
             runs.push(NewRun { ordinal, parameters, eval_id, idempotency_token: None, repeats: repeats.cloned() });
         }
-        let new = NewRuns { parent, batch: batch.into(), creates_batch: true, refused: Vec::new(), runs, submitter: None, at };
+        let new =
+            NewRuns { parent, batch: batch.into(), creates_batch: true, refused: Vec::new(), runs, submitter: None, at, options: None };
         self.must(Command::StartRuns { runs: Box::new(new) });
     }
 

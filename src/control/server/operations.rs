@@ -31,6 +31,7 @@ impl Server {
             Operation::RevertJob(request, responder) => responder.send(Box::pin(self.revert_job(*request)).await?),
             Operation::DispatchJob(request, responder) => responder.send(self.dispatch_job(request.key, request.input).await?),
             Operation::DispatchBatch(request, responder) => responder.send(Box::pin(self.dispatch_batch(*request)).await?),
+            Operation::StartBatch(request, responder) => responder.send(Box::pin(self.start_batch(*request)).await?),
             Operation::CancelBatch(request, responder) => responder.send(Box::pin(self.cancel_batch(*request)).await?),
             Operation::RetryBatch(request, responder) => responder.send(Box::pin(self.retry_batch(*request)).await?),
             Operation::ForcePeriodicJob(request, responder) => {

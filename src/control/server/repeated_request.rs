@@ -33,16 +33,26 @@ impl Server {
     /// The response of an earlier dispatch with the same token.
     pub(super) fn dispatched_before(&self, parent: &JobKey, request: &DispatchInput) -> Option<Dispatched> {
         let state = self.store().load();
-        let child = state.dispatched_with(parent, request.idempotency_token.as_deref()?)?;
-        Some(Dispatched { job_id: child.key.id.clone(), job_create_index: child.create_index, eval_id: None, index: child.create_index })
+        let token = request.idempotency_token.as_deref()?;
+        if let Some(child) = state.dispatched_with(parent, token) {
+            return Some(Dispatched {
+                job_id: child.key.id.clone(),
+                job_create_index: child.create_index,
+                eval_id: None,
+                index: child.create_index,
+            });
+        }
+        // Only its batch has the token of a run that had to wait for its admission.
+        let run = state.run_with_token(parent, token)?;
+        let key = JobKey::new(parent.namespace.clone(), run.id);
+        let is_present = state.job(&key).is_some() || !state.has_run_ended(&key);
+        is_present.then_some(Dispatched { job_id: key.id, job_create_index: run.create_index, eval_id: None, index: run.create_index })
     }
 
     /// The child that an attempt of this request has started at `index`. It may have ended and been collected.
     pub(super) async fn child_started_at(&self, parent: &JobKey, index: u64) -> Result<JobKey, ServerError> {
         let state = self.store().load();
-        let present = state.children(parent).find(|job| job.create_index == index).map(|job| &job.key);
-        let collected = || state.job_results().find(|result| result.create_index == index).map(|result| &result.key);
-        let child = present.or_else(collected).filter(|child| child.namespace == parent.namespace);
+        let child = state.children(parent).find(|job| job.create_index == index).map(|job| &job.key);
         match child {
             Some(child) => Ok(child.clone()),
             None => Box::pin(self.recorded_child(parent, index)).await,

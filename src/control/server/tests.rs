@@ -2,6 +2,7 @@
 
 mod archived_runs;
 mod batches;
+mod image_batches;
 mod namespaces;
 mod projects;
 mod single_commit;

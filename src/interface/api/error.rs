@@ -92,6 +92,7 @@ impl From<ServerError> for ApiError {
             ) => StatusCode::CONFLICT,
             ServerError::Rejected(Rejection::JoinRefused(_)) | ServerError::Forbidden(_) => StatusCode::FORBIDDEN,
             ServerError::Busy(_) => StatusCode::LOCKED,
+            ServerError::NotSupported(_) => StatusCode::NOT_IMPLEMENTED,
             ServerError::Timeout => StatusCode::GATEWAY_TIMEOUT,
             // Nomad sends 500, and its clients recognise the text. 503 tells other clients that they can try again.
             ServerError::NoLeader => StatusCode::SERVICE_UNAVAILABLE,

@@ -35,7 +35,9 @@ impl Owner {
         let orders: Vec<String> = (0..runs).map(|position| self.order(position)).collect();
         let input = |order: &String| DispatchInput { meta: [("order".into(), order.as_str().into())].into(), ..DispatchInput::default() };
         let dispatches = orders.iter().map(input).collect();
-        let request = DispatchBatch { key: job_key(self.app), batch: None, dispatches, refused: Vec::new(), submitter: submitter() };
+        let limits = Default::default();
+        let request =
+            DispatchBatch { key: job_key(self.app), batch: None, dispatches, refused: Vec::new(), limits, submitter: submitter() };
         let Ok(response) = self.ask(request).await else { return };
         let mut world = self.world();
         let Some(id) = response.batch else {

@@ -1,14 +1,18 @@
-//! A batch is a set of runs of one parameterized job. It outlasts their jobs.
+//! A batch is a set of runs of one parameterized job, or of images. It outlasts their jobs.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::actor::Actor;
+use crate::actor::{Actor, ActorKind};
 use crate::run::{RunCause, RunCounts, RunFailure};
 use crate::{JobKey, Text};
 use pannier_util::clock::Timestamp;
+
+/// The format level that added batches of images, limits, and runs without a job.
+pub const ADMISSION_SINCE: u32 = 18;
 
 /// The most runs that one request starts.
 pub const MAX_RUNS_PER_REQUEST: usize = 10_000;
@@ -16,10 +20,33 @@ pub const MAX_RUNS_PER_REQUEST: usize = 10_000;
 /// The most runs of a batch, without their retries.
 pub const MAX_POSITIONS: usize = 1_000_000;
 
+/// The most templates that a batch keeps.
+pub const MAX_TEMPLATES: usize = 1_000;
+
+/// A batch admits no further run while this many of its jobs wait for a node.
+pub const MAX_PENDING_JOBS: u32 = 1_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchLimits {
+    /// At most this many runs have unfinished jobs.
+    pub max_running: Option<NonZeroU32>,
+    /// The batch halts when this many runs have failed since its start or its last retry.
+    pub max_failures: Option<NonZeroU32>,
+}
+
+impl BatchLimits {
+    /// These limits, and those of `earlier` where there is none.
+    #[must_use]
+    pub fn or(self, earlier: Self) -> Self {
+        Self { max_running: self.max_running.or(earlier.max_running), max_failures: self.max_failures.or(earlier.max_failures) }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// Unique in the namespace of the parent.
     pub id: Text,
+    /// For a batch of images, the id is [`crate::run::IMAGE_RUNS`].
     pub parent: JobKey,
     pub submitter: Option<Arc<Actor>>,
     pub submitted_at: Timestamp,
@@ -36,10 +63,24 @@ pub struct Batch {
     pub modify_index: u64,
     /// Dispatches that were refused, and that the batch has not accepted under the same token since.
     pub refused: u32,
+    #[serde(default)]
+    pub limits: BatchLimits,
+    /// It has reached `max_failures`, and accepts no further runs until it is retried.
+    #[serde(default)]
+    pub is_halted: bool,
+    #[serde(default)]
+    pub is_of_images: bool,
 }
 
 impl Batch {
     pub fn has_ended(&self) -> bool {
         self.finished_at.is_some()
+    }
+
+    /// Whether `caller` holds the API token that began the batch. Other actors are known only by names, which need not be unique.
+    pub fn was_submitted_by(&self, caller: &Actor) -> bool {
+        let token_of = |actor: &Actor| if actor.kind == ActorKind::Token { actor.accessor } else { None };
+        let own = self.submitter.as_deref().and_then(token_of);
+        own.is_some() && own == token_of(caller)
     }
 }

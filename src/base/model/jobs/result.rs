@@ -1,4 +1,4 @@
-//! The result of a job that the garbage collection has removed. It is kept for a short time, for clients that wait for the job.
+//! The result of a job that the garbage collection has removed. It is made from the job's record. Servers before 0.18 also stored it.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! A run is a batch job that ends, however it was started. Its record outlasts the job.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +17,11 @@ pub const SINCE: u32 = 17;
 /// How long records, result files and input files are kept by default.
 pub const DEFAULT_RETENTION: Duration = Duration::from_secs(8 * 24 * 3600);
 
-/// In conditions, the runs of images in a namespace count as children of a job with this id.
+/// In conditions and batches, the runs of images in a namespace count as children of a job with this id.
 pub const IMAGE_RUNS: &str = "run-*";
+
+/// The beginning of the id of each run of an image.
+pub const IMAGE_RUN_PREFIX: &str = "run-";
 
 /// Size limit of one input file.
 pub const MAX_INPUT_BYTES: u64 = 256 << 20;
@@ -31,9 +34,24 @@ pub struct RunSpec {
     pub inputs: BTreeMap<Text, InputFile>,
     #[serde(default)]
     pub literal: Literal,
+    #[serde(default)]
+    pub stdin: Vec<u8>,
+    /// The names in `inputs` that are tar archives. The node unpacks each into a directory of that name.
+    #[serde(default)]
+    pub input_directories: BTreeSet<Text>,
+    /// In a batch of images, the number of the run's template among those of the batch.
+    #[serde(default)]
+    pub template: u32,
 }
 
-/// What distinguishes a dispatched job from its parent.
+impl RunSpec {
+    /// Whether a node before [`crate::run_text::RELEASE`] would start the run without a part of its input.
+    pub fn has_stdin_or_directories(&self) -> bool {
+        !self.stdin.is_empty() || !self.input_directories.is_empty()
+    }
+}
+
+/// What distinguishes a dispatched job from its parent, or the run of an image from its template.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunParameters {
     pub id: Text,
@@ -43,13 +61,27 @@ pub struct RunParameters {
     pub inputs: BTreeMap<Text, InputFile>,
     #[serde(default)]
     pub literal: Literal,
+    #[serde(default)]
+    pub stdin: Vec<u8>,
+    /// See [`RunSpec::input_directories`].
+    #[serde(default)]
+    pub input_directories: BTreeSet<Text>,
+    /// The number of the template in the list that comes with these parameters.
+    #[serde(default)]
+    pub template: u32,
+    /// Only for images.
+    #[serde(default)]
+    pub env: BTreeMap<Text, Text>,
+    /// The program and its arguments. Only for images.
+    #[serde(default)]
+    pub command: Vec<Text>,
 }
 
 impl Job {
     /// A child of this parameterized job.
     pub fn dispatch(&self, parameters: RunParameters, batch: Option<BatchItem>, submitter: Option<Arc<Actor>>) -> Self {
-        let RunParameters { id, payload, meta, priority, inputs, literal } = parameters;
-        let spec = RunSpec { batch, inputs, literal };
+        let RunParameters { id, payload, meta, priority, inputs, literal, stdin, input_directories, .. } = parameters;
+        let spec = RunSpec { batch, inputs, literal, stdin, input_directories, template: 0 };
         let run = (spec != RunSpec::default()).then(|| Arc::new(spec));
         let priority = priority.unwrap_or(self.priority);
         let mut child = Self { dispatched: true, payload, priority, submitter, run, ..self.child(id) };
@@ -59,7 +91,9 @@ impl Job {
 
     /// Whether it was started from an image. Such a run has the id `run-<Unix seconds>-<12 hexadecimal digits>`, and no parent.
     pub fn is_image_run(&self) -> bool {
-        let Some((seconds, suffix)) = self.key.id.strip_prefix("run-").and_then(|rest| rest.split_once('-')) else { return false };
+        let Some((seconds, suffix)) = self.key.id.strip_prefix(IMAGE_RUN_PREFIX).and_then(|rest| rest.split_once('-')) else {
+            return false;
+        };
         let is_generated = seconds.parse::<u64>().is_ok() && suffix.len() == 12 && suffix.bytes().all(|byte| byte.is_ascii_hexdigit());
         is_generated && self.run.is_some()
     }
@@ -223,6 +257,9 @@ pub struct RunRecord {
     /// The tasks of the newest allocation of each instance, at most 100. The first one stands for the run: a failed task if there is
     /// one, and otherwise a main task.
     pub tasks: Vec<RunTask>,
+    /// Only for a run in a batch of images, whose retry needs it.
+    #[serde(default)]
+    pub env: BTreeMap<Text, Text>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

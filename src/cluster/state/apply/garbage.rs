@@ -1,7 +1,5 @@
 //! Removes finished rows. The leader picks them from an older state, so rows that have become active meanwhile are kept.
 
-use std::sync::Arc;
-
 use super::super::changes::AllocationChange;
 use super::super::command::Collected;
 use super::{Change, Transaction};
@@ -10,15 +8,6 @@ use pannier_model::NodeStatus;
 impl Transaction<'_> {
     pub(super) fn collect_garbage(&mut self, collected: &Collected) {
         self.state.compact_survivors_of(collected);
-        for key in &collected.expired_results {
-            self.state.job_results.remove(key);
-        }
-        let mut previous = None;
-        for result in &collected.results {
-            let result = Arc::new(result.detached(previous.as_deref()));
-            self.state.job_results.insert(result.key.clone(), Arc::clone(&result));
-            previous = Some(result);
-        }
         for id in &collected.allocations {
             let Some(row) = self.state.allocations.get(id).cloned() else { continue };
             if row.occupies() {

@@ -35,9 +35,7 @@ impl Transaction<'_> {
             self.touched_jobs.insert(job.key.clone());
             return Ok(());
         }
-        if let Some(clash) = self.state.ingress_clash(job) {
-            return Err(Rejection::ObjectCheckFailed(clash.message(false).into()));
-        }
+        self.state.check_routes(job)?;
         self.add_version(job, current.as_deref(), submission, at);
         Ok(())
     }
@@ -63,11 +61,23 @@ impl Transaction<'_> {
 
     /// Makes `job` the version after `current`.
     pub(super) fn add_version(&mut self, job: &Job, current: Option<&Job>, submission: Option<&Arc<Submission>>, at: Timestamp) {
+        self.add_version_submitted_at(self.index, job, current, submission, at);
+    }
+
+    /// Like [`Self::add_version`], for a version that the entry at `index` has submitted.
+    pub(super) fn add_version_submitted_at(
+        &mut self,
+        index: u64,
+        job: &Job,
+        current: Option<&Job>,
+        submission: Option<&Arc<Submission>>,
+        at: Timestamp,
+    ) {
         let mut row = Job {
             version: current.map_or(0, |current| current.version + 1),
-            create_index: current.map_or(self.index, |current| current.create_index),
+            create_index: current.map_or(index, |current| current.create_index),
             modify_index: self.index,
-            job_modify_index: self.index,
+            job_modify_index: index,
             submit_time: at,
             stable: false,
             status: current.map_or(JobStatus::Pending, |current| current.status),
@@ -83,7 +93,7 @@ impl Transaction<'_> {
         self.state.share_with_family(&mut row);
         self.renew_run(current, &row);
         if let Some(submission) = submission {
-            self.state.submissions.insert((row.key.clone(), self.index), Arc::clone(submission));
+            self.state.submissions.insert((row.key.clone(), index), Arc::clone(submission));
         }
         self.touched_jobs.insert(row.key.clone());
         let key = row.key.clone();

@@ -3,6 +3,7 @@
 //! It is deterministic (rule 1 of `src/manual/architecture.md`): no clock, no randomness, no I/O, no unordered
 //! map. Ids and times are part of the command.
 
+mod admission;
 mod allocations;
 mod batches;
 mod children;
@@ -36,12 +37,14 @@ use super::changes::AllocationChange;
 use super::command::{Command, Rejection, Reply, Request};
 use super::job_status;
 use super::objects::Write;
+use super::runs::BatchKey;
 use super::{Change, Changes, State, Table};
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::namespace::Namespace;
 use pannier_model::node_pool::NodePool;
 use pannier_model::signing_key::SigningKey;
 use pannier_model::{Allocation, Deployment, DeploymentId, Eligibility, Evaluation, Job, JobKey, Node};
+use pannier_util::clock::Timestamp;
 
 /// How many requests are remembered for deduplication. At a thousand per second this covers half a
 /// minute, and every retry has come by then.
@@ -65,6 +68,7 @@ impl State {
             index,
             changes: Vec::new(),
             touched_jobs: BTreeSet::new(),
+            touched_batches: BTreeMap::new(),
             deployments: BTreeMap::new(),
             unindexed: Vec::new(),
         };
@@ -74,8 +78,7 @@ impl State {
         if outcome.is_ok() {
             transaction.settle_deployments();
             transaction.settle_downloads();
-            transaction.settle_workflows();
-            transaction.settle_runs();
+            transaction.settle_jobs();
         }
         let changes = transaction.changes;
         debug_assert!(outcome.is_ok() || changes.is_empty(), "a rejected command leaves nothing half done");
@@ -116,6 +119,8 @@ struct Transaction<'a> {
     changes: Vec<Change>,
     /// Jobs whose status may have changed.
     touched_jobs: BTreeSet<JobKey>,
+    /// Batches that may have to halt or may have room for further jobs, with the time of their change.
+    touched_batches: BTreeMap<BatchKey, Timestamp>,
     /// Deployments that this command has changed and that are not written yet.
     deployments: BTreeMap<DeploymentId, Deployment>,
     /// New allocations that are in their table, but not in the indexes yet.
@@ -136,8 +141,10 @@ impl Transaction<'_> {
                 self.put_evaluations(evaluation.as_deref());
             }
             Command::DeregisterJob { key, purge, evaluation, no_shutdown_delay, at, submitter } => {
-                self.deregister_job(key, *purge, *no_shutdown_delay, submitter.clone(), *at)?;
-                self.put_evaluations(evaluation.as_deref());
+                if !self.cancel_run_without_job(key, *at) {
+                    self.deregister_job(key, *purge, *no_shutdown_delay, submitter.clone(), *at)?;
+                    self.put_evaluations(evaluation.as_deref());
+                }
             }
             Command::RegisterNode { node, evaluations, at } => {
                 self.register_node(node, *at);
@@ -293,6 +300,20 @@ impl Transaction<'_> {
             Command::Restore { .. } => debug_assert!(false, "a restore is not part of a transaction"),
         }
         Ok(Reply { index: self.index, dropped_placements })
+    }
+
+    /// Brings steps, runs and batches up to date. A batch may then start or stop jobs, for which the same follows.
+    fn settle_jobs(&mut self) {
+        let mut settled = 0;
+        loop {
+            self.settle_workflows(settled);
+            self.settle_runs(settled);
+            settled = self.changes.len();
+            self.settle_batches();
+            if self.changes.len() == settled {
+                return;
+            }
+        }
     }
 
     /// Writes the status of every job whose allocations, evaluations or specification changed.

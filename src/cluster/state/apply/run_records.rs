@@ -3,13 +3,27 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::admission::HALT_MESSAGE;
 use super::steps::time_of;
 use super::{Change, Transaction};
 use crate::Table;
 use crate::runs::{Position, RunOutcome, TrackedRun};
-use pannier_model::run::{RunFailure, RunStatus};
-use pannier_model::{Job, JobKey};
+use pannier_model::run::{BatchItem, RunCause, RunFailure, RunStatus};
+use pannier_model::{Job, JobKey, Text};
 use pannier_util::clock::Timestamp;
+
+/// The new status of a run, which need not have a job.
+pub(super) struct StatusChange<'a> {
+    pub key: &'a JobKey,
+    pub parent: Option<JobKey>,
+    pub item: Option<&'a BatchItem>,
+    pub start_index: u64,
+    /// `None` for a new run.
+    pub before: Option<RunStatus>,
+    pub after: RunStatus,
+    /// The cause and the message of a run that has ended without success.
+    pub problem: Option<(RunCause, &'a Text)>,
+}
 
 impl Transaction<'_> {
     /// To be called before `next` replaces `current`. A stop, and an update of a run that has not ended, belong to the same run.
@@ -23,8 +37,8 @@ impl Transaction<'_> {
         }
         if next.run.is_some() && next.is_run() {
             let submitter = next.submitter.clone();
-            let run =
-                TrackedRun { start_index: self.index, submitted_at: next.submit_time, submitter, status: RunStatus::Queued, outcome: None };
+            let start_index = next.job_modify_index;
+            let run = TrackedRun { start_index, submitted_at: next.submit_time, submitter, status: RunStatus::Queued, outcome: None };
             self.put_run(next, run, next.submit_time);
         }
     }
@@ -44,14 +58,14 @@ impl Transaction<'_> {
         self.mark_changed(Table::UnarchivedRuns);
     }
 
-    /// Updates the runs that the command has changed. The statuses of their jobs are settled.
-    pub(super) fn settle_runs(&mut self) {
+    /// Updates the runs that the command has changed after its first `seen` changes. The statuses of their jobs are settled.
+    pub(super) fn settle_runs(&mut self, seen: usize) {
         let tracked = &self.state.runs.tracked;
         if tracked.is_empty() {
             return;
         }
         let keys: BTreeSet<JobKey> =
-            self.changes.iter().filter_map(affected_job).filter(|key| tracked.contains_key(*key)).cloned().collect();
+            self.changes[seen..].iter().filter_map(affected_job).filter(|key| tracked.contains_key(*key)).cloned().collect();
         if keys.is_empty() {
             return;
         }
@@ -79,35 +93,54 @@ impl Transaction<'_> {
 
     fn end_run(&mut self, job: &Job, run: TrackedRun, mut outcome: RunOutcome, now: Timestamp) {
         outcome.finished_at.get_or_insert(now);
+        let is_halted = |item: &BatchItem| self.state.is_cancelled_by_halt(&job.key.namespace, item);
+        if outcome.status == RunStatus::Cancelled && job.batch_item().is_some_and(is_halted) {
+            outcome.message = HALT_MESSAGE.into();
+        }
         outcome.message = self.state.texts.share(&outcome.message);
         self.put_run(job, TrackedRun { status: outcome.status, outcome: Some(Arc::new(outcome)), ..run }, now);
     }
 
     fn put_run(&mut self, job: &Job, run: TrackedRun, now: Timestamp) {
         let before = self.state.runs.tracked.insert(job.key.clone(), run.clone());
+        let change = StatusChange {
+            key: &job.key,
+            parent: job.parent(),
+            item: job.batch_item(),
+            start_index: run.start_index,
+            before: before.map(|before| before.status),
+            after: run.status,
+            problem: run.outcome.as_deref().and_then(|outcome| Some((outcome.cause?, &outcome.message))),
+        };
+        self.count_run(change, now);
+    }
+
+    /// Counts the change for the run's parent and for its batch.
+    pub(super) fn count_run(&mut self, change: StatusChange<'_>, now: Timestamp) {
+        let StatusChange { key, parent, item, start_index, before, after, problem } = change;
         self.mark_changed(Table::Runs);
-        let failed = run.outcome.as_deref().filter(|outcome| outcome.status == RunStatus::Failed);
-        let failure = failed.map(|outcome| RunFailure {
-            run: job.key.id.clone(),
-            batch: job.batch_item().map(|item| item.batch.clone()),
-            message: outcome.message.clone(),
+        let failed = if after == RunStatus::Failed { problem } else { None };
+        let failure = failed.map(|(_, message)| RunFailure {
+            run: key.id.clone(),
+            batch: item.map(|item| item.batch.clone()),
+            message: message.clone(),
             at: now,
         });
         // The runs of a purged job do not count for a later job with its name.
-        let is_present = |key: &JobKey| self.state.jobs.get(key).is_some_and(|parent| parent.create_index < run.start_index);
-        if let Some(parent) = job.parent().filter(is_present) {
+        let is_present = |key: &JobKey| self.state.jobs.get(key).is_some_and(|parent| parent.create_index < start_index);
+        if let Some(parent) = parent.filter(is_present) {
             let runs = Arc::make_mut(self.state.runs.parents.entry(parent).or_default());
-            runs.counts.change(before.map(|before| before.status), run.status);
+            runs.counts.change(before, after);
             if failure.is_some() {
                 runs.last_failure.clone_from(&failure);
             }
         }
-        if let Some(item) = job.batch_item()
-            && let Some(stored) = self.state.runs.batches.get_mut(&(job.key.namespace.clone(), item.batch.clone()))
-        {
-            let after = Position { attempt: item.attempt, status: run.status, failure: failed.and_then(|outcome| outcome.cause) };
-            stored.update(item.position, after, failure, self.index, now);
-            self.mark_changed(Table::Batches);
+        let Some(item) = item else { return };
+        let batch = (key.namespace.clone(), item.batch.clone());
+        if let Some(stored) = self.state.runs.batches.get_mut(&batch) {
+            let position = Position { attempt: item.attempt, status: after, failure: failed.map(|(cause, _)| cause) };
+            stored.update(item.position, position, failure, self.index, now);
+            self.touch_batch(batch, now);
         }
     }
 

@@ -26,8 +26,9 @@ pub(super) type DueJobs = BTreeMap<JobKey, Due>;
 
 impl Transaction<'_> {
     /// Writes the statuses of jobs, and all that follows for steps and queued runs. The end of one job can start or skip another.
-    pub(super) fn settle_workflows(&mut self) {
-        let (mut seen, mut now) = (0, Timestamp::default());
+    /// The first `seen` changes are settled already.
+    pub(super) fn settle_workflows(&mut self, mut seen: usize) {
+        let mut now = Timestamp::default();
         while !self.state.workflows.is_empty() && seen < self.changes.len() {
             let changes = self.changes[seen..].to_vec();
             seen = self.changes.len();

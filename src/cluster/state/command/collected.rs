@@ -13,7 +13,7 @@ pub struct Collected {
     pub allocations: Vec<AllocId>,
     pub deployments: Vec<DeploymentId>,
     pub nodes: Vec<NodeId>,
-    /// Results of collected jobs, which are stored in their place.
+    /// Only leaders before 0.18 send this field and the next. Both are ignored, because runs have records.
     #[serde(default)]
     pub results: Vec<JobResult>,
     #[serde(default)]
@@ -26,9 +26,8 @@ impl Collected {
     }
 
     /// Splits the rows into parts of at most `most` rows, so that each part fits into the log. Jobs go first, because a job without
-    /// its other rows would look like a new one. The results, whose number is limited, are in the first part.
+    /// its other rows would look like a new one.
     pub fn into_parts(mut self, most: usize) -> Vec<Self> {
-        let results = (std::mem::take(&mut self.results), std::mem::take(&mut self.expired_results));
         let mut parts = Vec::new();
         while self.rows() > most {
             let mut part = Self::default();
@@ -40,7 +39,6 @@ impl Collected {
             parts.push(part);
         }
         parts.push(self);
-        (parts[0].results, parts[0].expired_results) = results;
         parts
     }
 }

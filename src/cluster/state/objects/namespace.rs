@@ -8,7 +8,7 @@ use crate::{Command, Rejection, State};
 use pannier_model::namespace::{DEFAULT, Namespace, NamespaceDeletion};
 use pannier_model::quota::Quota;
 use pannier_model::registry_login::{OF_NAMESPACE, registry_in};
-use pannier_model::{Job, JobStatus, Text};
+use pannier_model::{Job, Text};
 use pannier_util::clock::Timestamp;
 
 /// What a command does to a namespace.
@@ -38,7 +38,7 @@ impl Object for Namespace {
         if *self.name == *DEFAULT {
             return Err(Rejection::NamespaceBuiltIn);
         }
-        if state.jobs().any(|job| job.key.namespace == self.name && job.status != JobStatus::Dead) {
+        if state.unfinished_jobs().any(|job| job.key.namespace == self.name) {
             return Err(in_use("non-terminal jobs"));
         }
         let mut logins = state.variables(OF_NAMESPACE).filter(|row| row.key.namespace == self.name);

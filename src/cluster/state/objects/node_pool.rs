@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Object;
 use crate::{Rejection, State};
+use pannier_model::Text;
 use pannier_model::node_pool::{BUILT_IN, NodePool};
-use pannier_model::{JobStatus, Text};
 
 impl Object for NodePool {
     type Key = Text;
@@ -27,7 +27,7 @@ impl Object for NodePool {
         if state.nodes().any(|node| node.pool == self.name) {
             return Err(in_use("nodes"));
         }
-        if state.jobs().any(|job| job.node_pool == self.name && job.status != JobStatus::Dead) {
+        if state.unfinished_jobs().any(|job| job.node_pool == self.name) {
             return Err(in_use("jobs"));
         }
         Ok(())

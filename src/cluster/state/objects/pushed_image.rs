@@ -51,16 +51,16 @@ impl State {
         self.objects::<PushedImage>().find(|image| *image.namespace == *namespace && image.names.iter().any(|own| **own == *name))
     }
 
-    /// The stored versions of [`Self::sampled_jobs`], the current ones included.
+    /// The stored versions of [`Self::sampled_jobs`], the current ones included, and the templates of waiting runs.
     pub fn sampled_job_versions(&self) -> impl Iterator<Item = &Arc<Job>> {
         let ranges = self.sampled_jobs().flat_map(|job| self.specifications.range((job.key.clone(), 0)..=(job.key.clone(), u64::MAX)));
-        ranges.map(|(_, version)| version)
+        ranges.map(|(_, version)| version).chain(self.templates_of_waiting_runs())
     }
 
-    /// For the namespace and id of each pushed image, the jobs that name it in any of their versions.
+    /// For the namespace and id of each pushed image, the jobs that name it in any of their versions, or in a template of a batch.
     pub fn users_of_pushed_images(&self) -> BTreeMap<(&str, &str), BTreeSet<&str>> {
         let mut users: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
-        for job in self.specifications.values().chain(self.jobs()) {
+        for job in self.specifications.values().chain(self.jobs()).chain(self.all_batch_templates()) {
             for id in job.images().filter_map(pinned_id) {
                 users.entry((&*job.key.namespace, id)).or_default().insert(job.parent_id.as_deref().unwrap_or(&job.key.id));
             }
@@ -84,7 +84,7 @@ impl State {
         let newest = self.jobs().filter(|job| job.parent_id.is_none() || job.status != JobStatus::Dead);
         let running = self.allocations().filter(|row| !row.is_terminal()).filter_map(|row| self.specification(&row.job));
         let mut keys: BTreeSet<(&str, &str)> = BTreeSet::new();
-        for job in newest.chain(running) {
+        for job in newest.chain(running).chain(self.templates_of_waiting_runs()) {
             for id in job.images().filter_map(pinned_id) {
                 keys.insert((&*job.key.namespace, id));
             }

@@ -3,22 +3,28 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::ids::{RunIds, StartedRun};
 use super::tokens::{BatchTokens, TokenDigest};
 use crate::State;
 use pannier_model::actor::Actor;
-use pannier_model::batch::Batch;
+use pannier_model::batch::{Batch, BatchLimits, MAX_TEMPLATES};
 use pannier_model::run::{BatchItem, RunCause, RunCounts, RunFailure, RunParameters, RunStatus};
 use pannier_model::workflow::IndexSet;
 use pannier_model::{EvalId, Job, Text};
 use pannier_util::clock::Timestamp;
 
+/// Estimates of memory.
+const BYTES_PER_TEMPLATE: usize = 4096;
+const BYTES_PER_HALTED_RUN: usize = 16;
+
 /// All runs of one request. They start in one log entry, so a batch is never seen with only some of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NewRuns {
-    /// The version against which the runs were checked.
+    /// The version against which the runs were checked. For images, the first template.
     pub parent: Arc<Job>,
     pub batch: Text,
     pub creates_batch: bool,
@@ -27,6 +33,38 @@ pub struct NewRuns {
     pub at: Timestamp,
     /// The idempotency token of each refused dispatch.
     pub refused: Vec<Option<Text>>,
+    /// `None` while a server is below [`pannier_model::batch::ADMISSION_SINCE`].
+    #[serde(default)]
+    pub options: Option<BatchOptions>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BatchOptions {
+    /// A limit that is missing keeps its value.
+    pub limits: BatchLimits,
+    /// The request has dispatches. Each of them gets its job at once unless the batch has `max_running`, and their tokens may be known
+    /// outside the batch.
+    pub has_dispatches: bool,
+    /// The templates of a batch of images. Empty for a parameterized job.
+    pub images: Vec<Arc<Job>>,
+}
+
+impl NewRuns {
+    pub fn is_of_images(&self) -> bool {
+        self.options.as_ref().is_some_and(|options| !options.images.is_empty())
+    }
+
+    pub(crate) fn has_dispatches(&self) -> bool {
+        self.options.as_ref().is_none_or(|options| options.has_dispatches)
+    }
+
+    /// The jobs that [`RunParameters::template`] refers to.
+    pub(crate) fn templates(&self) -> &[Arc<Job>] {
+        match &self.options {
+            Some(options) if !options.images.is_empty() => options.images.as_slice(),
+            _ => std::slice::from_ref(&self.parent),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +72,7 @@ pub struct NewRun {
     /// Its number in the request.
     pub ordinal: u32,
     pub parameters: RunParameters,
+    /// Unused if the run has to wait for its admission.
     pub eval_id: EvalId,
     /// The run is skipped if a batch or a child has this token.
     pub idempotency_token: Option<Text>,
@@ -49,6 +88,12 @@ pub struct Addition {
     pub started: IndexSet,
     /// Those of the batch afterwards.
     pub counts: RunCounts,
+    /// The runs had to wait for their admission, so they have not got the evaluations of the request.
+    #[serde(default)]
+    pub is_lazy: bool,
+    /// The runs in `counts` that a halt has cancelled.
+    #[serde(default)]
+    pub halted: u32,
 }
 
 /// The newest attempt at one position of a batch.
@@ -67,6 +112,21 @@ pub(crate) struct StoredBatch {
     /// By index.
     pub additions: OrdMap<u64, Arc<Addition>>,
     pub tokens: BatchTokens,
+    /// The positions whose newest attempt a halt has cancelled.
+    #[serde(default)]
+    pub halted: OrdSet<u32>,
+    /// The failed runs that the last retry has left. They do not count for the next halt.
+    #[serde(default)]
+    pub earlier_failures: u32,
+    /// By number. A batch of images keeps them for retries, another one only for its runs without a job. Each has a row in snapshots.
+    #[serde(skip)]
+    pub templates: OrdMap<u32, Arc<Job>>,
+    /// Empty if the batch began below [`pannier_model::batch::ADMISSION_SINCE`]. Each entry has a row in snapshots.
+    #[serde(skip)]
+    pub ids: RunIds,
+    /// The number of its [`super::JoblessRun`]s. Derived.
+    #[serde(skip)]
+    pub jobless_runs: u32,
 }
 
 impl StoredBatch {
@@ -84,8 +144,70 @@ impl StoredBatch {
             create_index: index,
             modify_index: index,
             refused: 0,
+            limits: BatchLimits::default(),
+            is_halted: false,
+            is_of_images: runs.is_of_images(),
         };
-        Self { batch: Arc::new(batch), positions: OrdMap::new(), additions: OrdMap::new(), tokens: BatchTokens::default() }
+        Self {
+            batch: Arc::new(batch),
+            positions: OrdMap::new(),
+            additions: OrdMap::new(),
+            tokens: BatchTokens::default(),
+            halted: OrdSet::new(),
+            earlier_failures: 0,
+            templates: OrdMap::new(),
+            ids: RunIds::default(),
+            jobless_runs: 0,
+        }
+    }
+
+    /// Returns the number of the template in the batch. `None` if it is new, and there is no room for it.
+    pub fn add_template(&mut self, template: &Arc<Job>) -> Option<u32> {
+        if let Some((number, _)) = self.templates.iter().find(|(_, known)| *known == template) {
+            return Some(*number);
+        }
+        if self.templates.len() >= MAX_TEMPLATES {
+            return None;
+        }
+        let number = self.templates.len() as u32;
+        self.templates.insert(number, Arc::clone(template));
+        Some(number)
+    }
+
+    pub fn drop_unused_templates(&mut self) {
+        if self.jobless_runs == 0 && !self.batch.is_of_images {
+            self.templates = OrdMap::new();
+        }
+    }
+
+    /// Notes the id and the token of a new attempt of `new`, before it is counted.
+    pub fn add_attempt(&mut self, new: &NewRuns, item: &BatchItem, token: Option<TokenDigest>, run: StartedRun) {
+        let keeps_ids = if self.positions.is_empty() { new.options.is_some() } else { !self.ids.is_empty() };
+        if !keeps_ids {
+            self.tokens.add(item, token, run);
+            return;
+        }
+        self.ids.set(item.position, run, self.batch.counts.total());
+        if let Some(token) = token {
+            self.tokens.add_position(token, item.position);
+        }
+    }
+
+    /// Whether the batch has just reached `max_failures`.
+    pub fn must_halt(&self) -> bool {
+        let batch = &self.batch;
+        let new_failures = batch.counts.failed.saturating_sub(self.earlier_failures);
+        !batch.is_halted && !batch.is_cancelled && batch.limits.max_failures.is_some_and(|limit| new_failures >= limit.get())
+    }
+
+    /// To be called when the batch has got runs. That ends a cancellation and a halt, after which only retries get here.
+    pub fn resume(&mut self, is_retry: bool) {
+        let batch = Arc::make_mut(&mut self.batch);
+        batch.is_cancelled = false;
+        batch.is_halted = false;
+        if is_retry && batch.limits.max_failures.is_some() {
+            self.earlier_failures = batch.counts.failed;
+        }
     }
 
     /// Counts a refused dispatch, unless its token is already counted.
@@ -104,14 +226,14 @@ impl StoredBatch {
         }
     }
 
-    /// A copy that shares only its texts and tokens.
+    /// A copy that shares no batch, position or addition with this one.
     pub fn detached(&self) -> Self {
         let submitter = self.batch.submitter.as_deref().cloned().map(Arc::new);
         Self {
             batch: Arc::new(Batch { submitter, ..Batch::clone(&self.batch) }),
             positions: self.positions.iter().map(|(number, position)| (*number, *position)).collect(),
             additions: self.additions.iter().map(|(index, addition)| (*index, Arc::new(Addition::clone(addition)))).collect(),
-            tokens: self.tokens.clone(),
+            ..self.clone()
         }
     }
 
@@ -132,6 +254,9 @@ impl StoredBatch {
             return;
         }
         let before = self.positions.insert(position, after);
+        if after.status != RunStatus::Cancelled && self.halted.contains(&position) {
+            self.halted.remove(&position);
+        }
         let batch = Arc::make_mut(&mut self.batch);
         batch.counts.change(before.map(|before| before.status), after.status);
         if let Some(count) = before.and_then(|before| before.failure).and_then(|cause| batch.failures.get_mut(&cause)) {
@@ -160,6 +285,61 @@ impl State {
     /// The newest attempt at the position of `item`.
     pub fn batch_position(&self, namespace: &str, item: &BatchItem) -> Option<Position> {
         self.stored_batch(namespace, &item.batch)?.positions.get(&item.position).copied()
+    }
+
+    /// Whether a halt has cancelled the newest attempt at the position of `item`.
+    pub fn is_cancelled_by_halt(&self, namespace: &str, item: &BatchItem) -> bool {
+        self.stored_batch(namespace, &item.batch).is_some_and(|stored| stored.halted.contains(&item.position))
+    }
+
+    /// The number of positions of a batch for which [`Self::is_cancelled_by_halt`] holds.
+    pub fn runs_cancelled_by_halt(&self, namespace: &str, id: &str) -> u32 {
+        self.stored_batch(namespace, id).map_or(0, |stored| stored.halted.len() as u32)
+    }
+
+    /// The newest attempts of a batch in the order of their positions, which have no gaps.
+    pub fn batch_positions(&self, namespace: &str, id: &str, first: u32) -> impl Iterator<Item = (u32, Position)> + use<'_> {
+        let positions = self.stored_batch(namespace, id).into_iter().flat_map(move |stored| stored.positions.range(first..));
+        positions.map(|(number, position)| (*number, *position))
+    }
+
+    /// The positions that are new or have changed since `earlier`, in order. The time grows only with their number.
+    pub fn batch_positions_changed_since(&self, earlier: &Self, namespace: &str, id: &str) -> Vec<(u32, Position)> {
+        let Some((before, after)) = earlier.stored_batch(namespace, id).zip(self.stored_batch(namespace, id)) else {
+            return self.batch_positions(namespace, id, 0).collect();
+        };
+        let changed = before.positions.diff(&after.positions).filter_map(|item| match item {
+            DiffItem::Add(number, position) | DiffItem::Update { new: (number, position), .. } => Some((*number, *position)),
+            DiffItem::Remove(..) => None,
+        });
+        changed.collect()
+    }
+
+    /// Whether [`Self::batch_run_id`] knows the runs of the batch. It does unless the batch began before all servers had 0.18.
+    pub fn knows_batch_run_ids(&self, namespace: &str, id: &str) -> bool {
+        self.stored_batch(namespace, id).is_some_and(|stored| !stored.ids.is_empty())
+    }
+
+    /// The id of the newest attempt at a position.
+    pub fn batch_run_id(&self, namespace: &str, id: &str, position: u32) -> Option<Text> {
+        let stored = self.stored_batch(namespace, id).filter(|stored| position < stored.batch.counts.total())?;
+        stored.ids.get(position).map(|run| run.id)
+    }
+
+    /// The templates of a batch of images, by their numbers in the records of its runs.
+    pub fn batch_templates(&self, namespace: &str, id: &str) -> Vec<Arc<Job>> {
+        self.stored_batch(namespace, id).map(|stored| stored.templates.values().cloned().collect()).unwrap_or_default()
+    }
+
+    /// The templates of all batches. A waiting run or a retry may need them.
+    pub(crate) fn all_batch_templates(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.runs.batches.values().flat_map(|stored| stored.templates.values())
+    }
+
+    /// Estimates the memory that a batch takes for the ids, the templates and the retry of its runs.
+    pub fn batch_run_bytes(&self, namespace: &str, id: &str) -> u64 {
+        let Some(stored) = self.stored_batch(namespace, id) else { return 0 };
+        (stored.ids.bytes() + stored.templates.len() * BYTES_PER_TEMPLATE + stored.halted.len() * BYTES_PER_HALTED_RUN) as u64
     }
 
     /// The batch of a run, unless a retry has taken the run's place.
@@ -204,6 +384,7 @@ mod tests {
             submitter: None,
             at: Timestamp(1),
             refused: Vec::new(),
+            options: None,
         };
         let mut published = StoredBatch::new(&runs, 1);
         published.positions.insert(0, Position { attempt: 1, status: RunStatus::Cancelled, failure: None });

@@ -2,6 +2,8 @@
 //! the jobs that have [`Job::run`].
 
 mod batches;
+mod ids;
+mod jobless;
 mod outcome;
 mod tokens;
 
@@ -16,19 +18,25 @@ use pannier_model::run::{ParentRuns, RunRecord, RunStatus};
 use pannier_model::{Job, JobKey, Task, Text};
 use pannier_util::clock::Timestamp;
 
-pub use batches::{Addition, NewRun, NewRuns, Position};
+pub use batches::{Addition, BatchOptions, NewRun, NewRuns, Position};
+pub use jobless::BatchWait;
 pub use tokens::KnownRun;
 
 pub(crate) use batches::StoredBatch;
-pub(crate) use outcome::RunOutcome;
-pub(crate) use tokens::{StartedRun, TokenDigest};
+pub(crate) use ids::StartedRun;
+pub(crate) use jobless::{JoblessEnd, JoblessRun, JoblessRuns, RunOrigin};
+pub(crate) use outcome::{CANCELLATION_MESSAGE, RunOutcome};
+pub(crate) use tokens::TokenDigest;
+
+/// The namespace and the id of a batch.
+pub(crate) type BatchKey = (Text, Text);
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Runs {
     pub tracked: OrdMap<JobKey, TrackedRun>,
     pub parents: OrdMap<JobKey, Arc<ParentRuns>>,
-    /// By namespace and id.
-    pub batches: OrdMap<(Text, Text), StoredBatch>,
+    pub batches: OrdMap<BatchKey, StoredBatch>,
+    pub jobless: JoblessRuns,
     /// The id of the batch that has each token. Derived.
     pub batches_by_token: OrdMap<TokenDigest, Text>,
     /// By sequence number.
@@ -57,14 +65,21 @@ pub(crate) enum RunRow {
     Batch(StoredBatch),
     Unarchived(u64, Arc<RunRecord>),
     LastSequence(u64),
+    Template(BatchKey, u32, Arc<Job>),
+    RunId(BatchKey, u32, StartedRun),
+    Jobless(JobKey, Arc<JoblessRun>, Option<Arc<JoblessEnd>>),
 }
 
 impl Runs {
-    pub fn remove_batch(&mut self, key: &(Text, Text)) {
+    pub fn remove_batch(&mut self, key: &BatchKey) {
         let Some(stored) = self.batches.remove(key) else { return };
         for digest in stored.tokens.digests() {
             self.batches_by_token.remove(digest);
         }
+    }
+
+    pub fn unarchived_count(&self) -> usize {
+        self.unarchived.len()
     }
 
     pub fn add_unarchived(&mut self, record: RunRecord) {
@@ -88,7 +103,9 @@ impl Runs {
         let tracked = self.tracked.iter().map(|(key, run)| RunRow::Tracked(key.clone(), run.clone()));
         tracked
             .chain(self.parents.iter().map(|(key, runs)| RunRow::Parent(key.clone(), Arc::clone(runs))))
-            .chain(self.batches.values().cloned().map(RunRow::Batch))
+            .chain(self.batches.iter().flat_map(|(key, stored)| rows_of_batch(key, stored)))
+            .chain(self.jobless.waiting.iter().map(|(key, run)| RunRow::Jobless(key.clone(), Arc::clone(run), None)))
+            .chain(self.jobless.ended.iter().map(|(key, (run, end))| RunRow::Jobless(key.clone(), Arc::clone(run), Some(Arc::clone(end)))))
             .chain(self.unarchived.iter().map(|(sequence, record)| RunRow::Unarchived(*sequence, Arc::clone(record))))
             .chain((self.last_sequence > 0).then_some(RunRow::LastSequence(self.last_sequence)))
     }
@@ -101,6 +118,14 @@ impl State {
             return Some(run.status);
         }
         job.is_run().then(|| self.unfinished_status(job).unwrap_or_else(|| self.final_outcome(job, job.create_index, job.stop).status))
+    }
+
+    /// Whether no unfinished run has this key. [`crate::Store::watch_job`] signals each change of this.
+    pub fn has_run_ended(&self, key: &JobKey) -> bool {
+        match self.job(key) {
+            Some(job) => self.run_status(job).is_none_or(RunStatus::has_ended),
+            None => !self.runs.jobless.waiting.contains_key(key),
+        }
     }
 
     /// The `start_index` in the job's record.
@@ -122,31 +147,7 @@ impl State {
                 None => self.final_outcome(job, start_index, job.stop),
             },
         };
-        let main_task = only_main_task(job).filter(|_| job.parent_id.is_none());
-        Some(RunRecord {
-            key: job.key.clone(),
-            parent_id: job.parent_id.clone(),
-            create_index: job.create_index,
-            start_index,
-            spec: job.run.as_deref().cloned().unwrap_or_default(),
-            priority: job.priority,
-            meta: job.meta.clone(),
-            payload: job.payload.clone(),
-            image: main_task.and_then(|task| setting(task, "image")).map(Text::from),
-            command: main_task.map(command_of).unwrap_or_default(),
-            submitter: tracked.map_or(&job.submitter, |run| &run.submitter).clone(),
-            status: outcome.status,
-            cause: outcome.cause,
-            message: outcome.message,
-            submitted_at: tracked.map_or(job.submit_time, |run| run.submitted_at),
-            started_at: outcome.started_at,
-            finished_at: outcome.finished_at,
-            attempts: outcome.attempts,
-            wanted_instances: outcome.wanted_instances,
-            complete_instances: outcome.complete_instances,
-            usage: outcome.usage,
-            tasks: outcome.tasks,
-        })
+        Some(record_of(job, tracked, outcome))
     }
 
     pub fn parent_runs(&self, parent: &JobKey) -> Option<&ParentRuns> {
@@ -191,7 +192,55 @@ impl State {
             }
             RunRow::Unarchived(sequence, record) => self.runs.insert_unarchived(sequence, record),
             RunRow::LastSequence(sequence) => self.runs.last_sequence = sequence,
+            RunRow::Template(batch, number, template) => {
+                if let Some(stored) = self.runs.batches.get_mut(&batch) {
+                    stored.templates.insert(number, template);
+                }
+            }
+            RunRow::RunId(batch, position, run) => {
+                if let Some(stored) = self.runs.batches.get_mut(&batch) {
+                    stored.ids.0.insert(position, run);
+                }
+            }
+            RunRow::Jobless(key, run, end) => self.runs.load_jobless(key, run, end),
         }
+    }
+}
+
+/// Templates and ids have rows of their own, because they could exceed the size limit of the batch's row.
+fn rows_of_batch<'a>(key: &'a BatchKey, stored: &'a StoredBatch) -> impl Iterator<Item = RunRow> {
+    let templates = stored.templates.iter().map(move |(number, job)| RunRow::Template(key.clone(), *number, Arc::clone(job)));
+    let ids = stored.ids.0.iter().map(move |(position, run)| RunRow::RunId(key.clone(), *position, run.clone()));
+    std::iter::once(RunRow::Batch(stored.clone())).chain(templates).chain(ids)
+}
+
+fn record_of(job: &Job, tracked: Option<&TrackedRun>, outcome: RunOutcome) -> RunRecord {
+    let main_task = only_main_task(job).filter(|_| job.parent_id.is_none());
+    let repeated_task = if job.batch_item().is_some() && job.is_image_run() { main_task } else { None };
+    RunRecord {
+        key: job.key.clone(),
+        parent_id: job.parent_id.clone(),
+        create_index: job.create_index,
+        start_index: tracked.map_or(job.create_index, |run| run.start_index),
+        spec: job.run.as_deref().cloned().unwrap_or_default(),
+        priority: job.priority,
+        meta: job.meta.clone(),
+        payload: job.payload.clone(),
+        image: main_task.and_then(|task| setting(task, "image")).map(Text::from),
+        command: main_task.map(command_of).unwrap_or_default(),
+        submitter: tracked.map_or(&job.submitter, |run| &run.submitter).clone(),
+        status: outcome.status,
+        cause: outcome.cause,
+        message: outcome.message,
+        submitted_at: tracked.map_or(job.submit_time, |run| run.submitted_at),
+        started_at: outcome.started_at,
+        finished_at: outcome.finished_at,
+        attempts: outcome.attempts,
+        wanted_instances: outcome.wanted_instances,
+        complete_instances: outcome.complete_instances,
+        usage: outcome.usage,
+        tasks: outcome.tasks,
+        env: repeated_task.map(|task| task.env.clone()).unwrap_or_default(),
     }
 }
 

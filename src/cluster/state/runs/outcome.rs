@@ -12,6 +12,8 @@ use pannier_model::workflow::{StepState, StepStatus};
 use pannier_model::{AllocClientStatus, Allocation, Job, JobStatus, JobType, Task, TaskEvent, TaskState, Text, event_kind};
 use pannier_util::clock::Timestamp;
 
+pub(crate) const CANCELLATION_MESSAGE: &str = "it was cancelled";
+
 const MAX_TASKS: usize = 100;
 const MAX_MESSAGE_CHARS: usize = 500;
 
@@ -73,7 +75,7 @@ impl State {
         if is_stopped && has_work_left {
             outcome.status = RunStatus::Cancelled;
             outcome.cause = Some(RunCause::Cancelled);
-            outcome.message = "it was cancelled".into();
+            outcome.message = CANCELLATION_MESSAGE.into();
         } else if outcome.complete_instances < outcome.wanted_instances {
             let (cause, message) = failure_of_run(job, &instances, &steps);
             outcome.status = RunStatus::Failed;

@@ -4,14 +4,14 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::ids::{BYTES_PER_ID, RunIds, StartedRun, run_at};
 use crate::State;
 use pannier_model::batch::MAX_POSITIONS;
 use pannier_model::run::BatchItem;
 use pannier_model::{JobKey, Text};
 
-/// Estimates of memory. A token also has an entry in the index of all batches.
+/// An estimate of memory. A token also has an entry in the index of all batches.
 const BYTES_PER_TOKEN: usize = 80;
-const BYTES_PER_ID: usize = 128;
 
 /// The run that a dispatch with a known token gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,16 +25,10 @@ pub struct KnownRun {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct TokenDigest([u8; 16]);
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StartedRun {
-    pub id: Text,
-    pub create_index: u64,
-}
-
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BatchTokens {
     positions: OrdMap<TokenDigest, u32>,
-    /// By position. The ids of one request count upwards, so a run is left out if it follows from the entry before it.
+    /// By position, for [`run_at`]. Like `retries`, it is used only by a batch without [`RunIds`].
     first_attempts: OrdMap<u32, StartedRun>,
     /// The newest attempt of each retried position.
     retries: OrdMap<u32, StartedRun>,
@@ -56,11 +50,15 @@ impl TokenDigest {
 }
 
 impl BatchTokens {
-    /// Notes a run that has started. First attempts come in the order of their positions.
+    pub fn add_position(&mut self, token: TokenDigest, position: u32) {
+        self.positions.insert(token, position);
+    }
+
+    /// Notes a run that has started in a batch without [`RunIds`]. First attempts come in the order of their positions.
     pub fn add(&mut self, item: &BatchItem, token: Option<TokenDigest>, run: StartedRun) {
         if let Some(token) = token {
-            self.positions.insert(token, item.position);
-            if self.first_attempt(item.position).as_ref() != Some(&run) {
+            self.add_position(token, item.position);
+            if run_at(&self.first_attempts, item.position).as_ref() != Some(&run) {
                 self.first_attempts.insert(item.position, run);
             }
         } else if item.attempt > 1 && !self.positions.is_empty() {
@@ -86,19 +84,13 @@ impl BatchTokens {
         self.positions.keys()
     }
 
-    fn newest_attempt(&self, token: &TokenDigest) -> Option<StartedRun> {
-        let position = self.positions.get(token)?;
-        self.retries.get(position).cloned().or_else(|| self.first_attempt(*position))
-    }
-
-    fn first_attempt(&self, position: u32) -> Option<StartedRun> {
-        let (start, run) = self.first_attempts.range(..=position).next_back()?;
-        if *start == position {
-            return Some(run.clone());
+    /// `ids` are those of the batch.
+    fn newest_attempt(&self, token: &TokenDigest, ids: &RunIds) -> Option<StartedRun> {
+        let position = *self.positions.get(token)?;
+        if !ids.is_empty() {
+            return ids.get(position);
         }
-        let (stem, digits) = run.id.rsplit_once('-')?;
-        let number = u32::from_str_radix(digits, 16).ok()?.checked_add(position - start)?;
-        Some(StartedRun { id: format!("{stem}-{number:08x}").into(), create_index: run.create_index })
+        self.retries.get(&position).cloned().or_else(|| run_at(&self.first_attempts, position))
     }
 }
 
@@ -114,7 +106,8 @@ impl State {
             let job = self.dispatched_with(parent, token)?;
             return Some(KnownRun { id: job.key.id.clone(), create_index: job.create_index, batch: None });
         };
-        let run = self.stored_batch(&parent.namespace, batch)?.tokens.newest_attempt(&digest)?;
+        let stored = self.stored_batch(&parent.namespace, batch)?;
+        let run = stored.tokens.newest_attempt(&digest, &stored.ids)?;
         Some(KnownRun { id: run.id, create_index: run.create_index, batch: Some(batch.clone()) })
     }
 
@@ -142,7 +135,7 @@ mod tests {
         }
         assert_eq!(tokens.first_attempts.len(), 5);
         for id in ids {
-            assert_eq!(&*tokens.newest_attempt(&digest(id)).unwrap().id, id);
+            assert_eq!(&*tokens.newest_attempt(&digest(id), &RunIds::default()).unwrap().id, id);
         }
     }
 }

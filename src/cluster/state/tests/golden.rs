@@ -3,10 +3,11 @@
 
 use crate::command::{Child, Collected, Command, Request};
 use crate::request_records::{Fingerprint, RequestRecord};
-use crate::runs::{NewRun, NewRuns};
+use crate::runs::{BatchOptions, NewRun, NewRuns};
 use crate::{State, snapshot};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::batch::BatchLimits;
 use pannier_model::job_result::{JobOutcome, JobResult, TaskResult};
 use pannier_model::namespace::Namespace;
 use pannier_model::node_pool::NodePool;
@@ -273,14 +274,15 @@ fn new_runs(at: Timestamp) -> NewRuns {
             meta: [("n".into(), "2".into())].into(),
             priority: Some(3),
             inputs: [("data".into(), InputFile { sha256: "ab".into(), bytes: 4 })].into(),
-            literal: Default::default(),
+            ..RunParameters::default()
         },
         eval_id: pannier_model::EvalId(ordinal.into()),
         idempotency_token: Some(ordinal.to_string().into()),
         repeats: None,
     };
     let parent = Arc::new(fixtures::job("sweep", JobType::Batch, 1));
-    NewRuns { parent, batch: "batch-1".into(), creates_batch: true, refused: Vec::new(), runs: vec![run(0), run(1)], submitter: None, at }
+    let runs = vec![run(0), run(1)];
+    NewRuns { parent, batch: "batch-1".into(), creates_batch: true, refused: Vec::new(), runs, submitter: None, at, options: None }
 }
 
 fn project_change(at: Timestamp) -> crate::projects::ProjectChange {
@@ -365,6 +367,22 @@ fn runs_keep_their_bytes() {
 }
 
 #[test]
+fn runs_without_jobs_keep_their_bytes() {
+    let mut runs = new_runs(Timestamp(1));
+    runs.runs[1].parameters.env.insert("N".into(), "3".into());
+    runs.runs[1].parameters.command = vec!["cat".into()];
+    runs.runs[1].parameters.stdin = vec![4];
+    let limits = BatchLimits { max_running: std::num::NonZeroU32::new(1), max_failures: std::num::NonZeroU32::new(2) };
+    runs.options = Some(BatchOptions { limits, has_dispatches: false, images: vec![Arc::clone(&runs.parent)] });
+    let request = Request { id: 0, command: Command::StartRuns { runs: Box::new(runs) } };
+    pannier_codec::assert_golden("start-runs-lazily", &request, &pannier_codec::encode(&request).unwrap(), pannier_codec::decode);
+    let mut state = State::default();
+    state.must(request.command);
+    assert_eq!(state.jobs().count(), 1);
+    pannier_codec::assert_golden("snapshot-waiting-runs", &state, &snapshot::encode(&state).unwrap(), snapshot::decode);
+}
+
+#[test]
 fn job_results_keep_their_bytes() {
     let at = Timestamp(1_700_000_000_000_000_000);
     let (started_at, finished_at) = (Some(at), Some(at));
@@ -387,8 +405,8 @@ fn job_results_keep_their_bytes() {
     pannier_codec::assert_golden("collect-garbage-results", &request, &pannier_codec::encode(&request).unwrap(), pannier_codec::decode);
     let mut state = State::default();
     state.must(request.command);
-    assert_eq!(state.job_results().count(), 1);
-    pannier_codec::assert_golden("snapshot-job-results", &state, &snapshot::encode(&state).unwrap(), snapshot::decode);
+    let with_results = include_bytes!("../../../../tests/golden/snapshot-job-results.bin");
+    assert!(snapshot::decode(with_results).unwrap() == state, "the stored results of an older server are dropped");
 }
 
 #[test]

@@ -20,7 +20,7 @@ use pannier_model::{AllocId, Allocation, EvalId, Job, JobKey, JobRef, Text};
 use pannier_util::clock::Timestamp;
 
 use self::queue::RunQueue;
-use self::ranked_set::RankedSet;
+pub(crate) use self::ranked_set::RankedSet;
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Workflows {

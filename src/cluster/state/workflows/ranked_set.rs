@@ -16,6 +16,15 @@ impl<Key: Clone + Ord> RankedSet<Key> {
         self.chunks.first()?.first()
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = &Key> {
+        self.chunks.iter().flat_map(|chunk| chunk.iter())
+    }
+
+    /// The number of keys.
+    pub fn count(&self) -> u32 {
+        self.chunks.iter().map(|chunk| chunk.len() as u32).sum()
+    }
+
     pub fn insert(&mut self, key: Key) {
         let (number, Err(offset)) = self.locate(&key) else { return };
         let chunks = Arc::make_mut(&mut self.chunks);

@@ -20,9 +20,9 @@ pub(super) fn add(found: &mut Conditions, state: &State) {
         by_parent.entry(&batch.parent).or_default().push(batch);
     }
     for (key, mut batches) in by_parent {
-        let Some(parent) = state.job(key).filter(|parent| !parent.stop) else { continue };
+        let parent = state.job(key).filter(|parent| !parent.stop);
         // Batches of an earlier job with the same name do not count.
-        batches.retain(|batch| batch.create_index >= parent.create_index);
+        batches.retain(|batch| batch.is_of_images || parent.is_some_and(|parent| batch.create_index >= parent.create_index));
         if let Some(condition) = condition_of(&batches) {
             found.add(condition);
         }
@@ -55,7 +55,8 @@ fn is_failing(batch: &Batch, last_success: Option<Timestamp>) -> bool {
 
 fn cause(batch: &Batch, last: &RunFailure) -> String {
     let counts = batch.counts;
-    let others = format!("{} succeeded, {} unfinished", counts.succeeded, counts.unfinished());
+    let halt = if batch.is_halted { format!(", {} cancelled; the batch has halted", counts.cancelled) } else { String::new() };
+    let others = format!("{} succeeded, {} unfinished{halt}", counts.succeeded, counts.unfinished());
     let failures = batch.failures.iter().filter(|(_, count)| **count > 0);
     let Some((main, count)) = failures.min_by_key(|(_, count)| Reverse(**count)) else {
         return format!("the failed runs of {} were retried; {others}", batch.id);

@@ -319,6 +319,10 @@ fn missed_run(state: &State, job: &Job, settled: Timestamp, now: Timestamp) -> O
 }
 
 pub(super) fn end_note(state: &State, key: &JobKey, condition: &Condition, now: Timestamp) -> Option<&'static str> {
+    let is_batch_cancelled = batches::is_about_batch(condition) && batches::was_cancelled(state, key);
+    if *key.id == *IMAGE_RUNS && is_batch_cancelled {
+        return Some("the batch was cancelled");
+    }
     if *key.id == *IMAGE_RUNS {
         return Some("the newest runs do not have this problem, or were removed");
     }
@@ -329,7 +333,7 @@ pub(super) fn end_note(state: &State, key: &JobKey, condition: &Condition, now: 
     if condition.kind == ConditionKind::VolumeUnavailable {
         return Some("it is no longer listed, but the data has not come back");
     }
-    if batches::is_about_batch(condition) && batches::was_cancelled(state, key) {
+    if is_batch_cancelled {
         return Some("the batch was cancelled");
     }
     let is_undecided = match condition.key().1 {

@@ -231,7 +231,8 @@ fn has_keys_of_docker_defaults(group: &TaskGroup) -> bool {
 
 /// The first release whose nodes run the group correctly. `None` if all do.
 pub fn first_release(job: &Job, group: &TaskGroup) -> Option<&'static str> {
-    if group.tasks.iter().any(|task| job.needs_run_text_release(task)) {
+    let has_new_inputs = job.run.as_ref().is_some_and(|run| run.has_stdin_or_directories());
+    if has_new_inputs || group.tasks.iter().any(|task| job.needs_run_text_release(task)) {
         return Some(pannier_model::run_text::RELEASE);
     }
     if group.has_operator_privileges() {

@@ -25,8 +25,9 @@ pub(crate) fn expired(state: &State, retention: Duration, now: Timestamp) -> Vec
     for (finished_at, batch) in ended {
         let positions = BYTES_PER_POSITION * u64::from(batch.counts.total());
         let tokens = state.batch_token_bytes(&batch.parent.namespace, &batch.id);
+        let runs = state.batch_run_bytes(&batch.parent.namespace, &batch.id);
         // The newest batch always fits.
-        bytes += (BYTES_PER_BATCH + positions + tokens).min(MAX_BYTES);
+        bytes += (BYTES_PER_BATCH + positions + tokens + runs).min(MAX_BYTES);
         if bytes > MAX_BYTES || now.since(finished_at) >= retention {
             keys.push((batch.parent.namespace.clone(), batch.id.clone()));
         }

@@ -2,7 +2,6 @@
 
 pub(crate) mod batches;
 pub(crate) mod collector;
-mod results;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,6 +79,10 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
         |job: &Job| job.status == JobStatus::Dead && !shows_notice(job) && (job.stop || (job.job_type.is_batch() && !job.is_template()));
     // The result of a job is needed as long as another one depends on it.
     for job in state.jobs().filter(|job| is_over(job) && (job.stop || !state.is_awaited(&job.key)) && !has_run_once(state, job)) {
+        // A run gets the `max_running` of its parent at its admission.
+        if job.is_template() && state.waiting_runs_of(&job.key) > 0 {
+            continue;
+        }
         let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, config.job_threshold))
             && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, config.job_threshold));
         if is_quiet && is_older(job.submit_time, config.job_threshold) && !is_needed_for_rollback(state, job) && !state.reserves_routes(job)
@@ -133,7 +136,6 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     }
     // A node is removed together with its last allocations, or later.
     collected.nodes = expired_nodes(state, config, now).filter(|node| state.allocations_on_node(*node).all(|row| !kept(&row.id))).collect();
-    results::add(state, &mut collected, now);
     collected
 }
 

@@ -294,30 +294,6 @@ fn a_failed_deployment_stays_as_long_as_its_version() {
 }
 
 #[test]
-fn the_result_of_a_job_that_has_just_ended_outlives_it_for_an_hour() {
-    use pannier_model::job_result::JobOutcome;
-    let everything = GarbageConfig::default().everything();
-    let failed = JobOutcome::Failed { cause: "failed".into() };
-    for (status, age, expected) in [
-        (AllocClientStatus::Complete, 0, Some(JobOutcome::Complete)),
-        (AllocClientStatus::Failed, 0, Some(failed)),
-        (AllocClientStatus::Complete, 2, None),
-    ] {
-        let (mut state, key, alloc) = cluster(JobType::Batch, age);
-        state.report(alloc, status, ago(age));
-        let parts = collect(&state, &everything, NOW).into_parts(1);
-        state.must(Command::CollectGarbage { collected: parts[0].clone() });
-        assert!(state.job(&key).is_none());
-        assert_eq!(state.job_results().next().map(|result| result.outcome.clone()), expected, "{status:?} {age}");
-
-        state.must(Command::CollectGarbage { collected: collect(&state, &everything, NOW) });
-        assert_eq!(state.job_results().count(), usize::from(expected.is_some()));
-        state.must(Command::CollectGarbage { collected: collect(&state, &everything, NOW + results::RETENTION) });
-        assert_eq!(state.job_results().count(), 0);
-    }
-}
-
-#[test]
 fn instances_of_system_jobs_do_not_keep_a_dead_node_forever() {
     for (job_type, age, is_purged) in [(JobType::System, 25, true), (JobType::System, 23, false), (JobType::Service, 25, false)] {
         let (mut state, _, id) = cluster(job_type, age);

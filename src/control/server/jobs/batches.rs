@@ -1,26 +1,27 @@
 //! Starts, cancels and retries batches of runs. Each request is one log entry.
 
-use std::collections::BTreeMap;
+mod retry;
+mod start;
+
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 
 use super::children::{check, dispatch_id, parameters_of, refuse_stopped};
 use crate::{DispatchInput, Dispatched, Server, ServerError, check_registration, request_id};
-use pannier_model::batch::{Batch, MAX_POSITIONS, MAX_RUNS_PER_REQUEST};
-use pannier_model::run::{self, BatchItem, RunCounts, RunRecord, RunStatus};
-use pannier_model::run_archive::RunQuery;
+use pannier_model::batch::{ADMISSION_SINCE, Batch, BatchLimits, MAX_POSITIONS};
+use pannier_model::run::{self, IMAGE_RUN_PREFIX, RunParameters};
 use pannier_model::{Job, JobKey, Text};
-use pannier_state::batch_requests::{BatchDispatched, BatchRetried, CancelBatch, DispatchBatch, RetryBatch};
-use pannier_state::runs::{KnownRun, NewRun, NewRuns};
+use pannier_state::batch_requests::{BatchDispatched, CancelBatch, DispatchBatch};
+use pannier_state::runs::{BatchOptions, KnownRun, NewRun, NewRuns};
 use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;
 
 /// So many single dispatches share a write to the log.
 const DISPATCH_CONCURRENCY: usize = 200;
 
-/// Limits the parameters that one retry puts into its log entry.
-const MAX_RETRY_BYTES: usize = 16 << 20;
+/// The 48 bits in the id of an image's run begin with the millisecond. So the ids also ascend from one request to the next.
+const BITS_AFTER_MILLISECOND: u32 = 38;
 
 /// The ids that a request gives to its batch and its runs. They are the same in every attempt.
 #[derive(Clone, Copy)]
@@ -36,22 +37,27 @@ impl Ids {
     }
 
     /// The ids ascend, because the queue orders the runs of one log entry by id.
-    fn run(self, parent: &JobKey, input: &DispatchInput, ordinal: u32, at: Timestamp) -> JobKey {
+    fn dispatched(self, parent: &JobKey, prefix: &str, ordinal: u32, at: Timestamp) -> Text {
         let first = self.0 as u32 / 2;
-        JobKey::new(parent.namespace.clone(), dispatch_id(parent, input, at, first + ordinal))
+        dispatch_id(parent, prefix, at, first + ordinal)
     }
 
-    fn new_run(self, parent: &JobKey, input: &DispatchInput, ordinal: u32, at: Timestamp) -> NewRun {
-        let key = self.run(parent, input, ordinal, at);
-        let eval_id = request_id::evaluation_of(&key);
-        NewRun {
-            ordinal,
-            parameters: parameters_of(key.id, input),
-            eval_id,
-            idempotency_token: input.idempotency_token.clone(),
-            repeats: None,
-        }
+    fn image_run(self, ordinal: u32, at: Timestamp) -> Text {
+        let millisecond = (at.0.rem_euclid(1_000_000_000) / 1_000_000) as u64;
+        let first = (millisecond << BITS_AFTER_MILLISECOND) | (self.0 as u64 % (1 << (BITS_AFTER_MILLISECOND - 1)));
+        format!("{IMAGE_RUN_PREFIX}{}-{:012x}", at.seconds(), first + u64::from(ordinal)).into()
     }
+
+    /// Gives its id to a run of `new` that has no prefix.
+    fn name(self, new: &NewRuns, ordinal: u32, parameters: RunParameters) -> NewRun {
+        let id = if new.is_of_images() { self.image_run(ordinal, new.at) } else { self.dispatched(&new.parent.key, "", ordinal, new.at) };
+        new_run(&new.parent.key, ordinal, RunParameters { id, ..parameters })
+    }
+}
+
+fn new_run(parent: &JobKey, ordinal: u32, parameters: RunParameters) -> NewRun {
+    let eval_id = request_id::evaluation_of(&JobKey::new(parent.namespace.clone(), parameters.id.clone()));
+    NewRun { ordinal, parameters, eval_id, idempotency_token: None, repeats: None }
 }
 
 impl Server {
@@ -60,6 +66,7 @@ impl Server {
         let ids = Ids::of_request();
         let batch = request.batch.clone().unwrap_or_else(|| ids.batch());
         let knows_batches = Box::pin(self.raft().can_use_level(run::SINCE)).await;
+        let knows_admission = self.knows_admission().await;
         let state = self.store().load();
         let namespace = &request.key.namespace;
         let earlier = request_id::first_proposal().and_then(|id| state.applied_at(id));
@@ -71,6 +78,13 @@ impl Server {
         let has_templates = state.job(&request.key).is_some_and(|parent| parent.periodic.is_some());
         if let Some(index) = earlier.filter(|_| knows_batches && !has_templates) {
             Box::pin(self.refuse_removed_batch(&request.key, index)).await?;
+        }
+        let has_limits = request.limits != BatchLimits::default();
+        if has_limits && !knows_admission {
+            return Err(needs_upgrade());
+        }
+        if has_limits && has_templates {
+            return Err(periodic_parent(&request.key));
         }
         if request.batch.is_some() {
             existing_batch(&state, namespace, &batch)?;
@@ -87,14 +101,16 @@ impl Server {
                 continue;
             }
             if is_usable && check(parent, input).is_ok() {
-                runs.push(ids.new_run(&request.key, input, ordinal, at));
+                let parameters = parameters_of(ids.dispatched(&request.key, &input.id_prefix, ordinal, at), input);
+                runs.push(NewRun { idempotency_token: input.idempotency_token.clone(), ..new_run(&request.key, ordinal, parameters) });
             } else {
                 refused.push(input.idempotency_token.clone());
             }
         }
         let existing = request.batch.clone().or_else(|| batch_to_join(&state, &request, runs.len()));
-        // Refusals alone make no batch.
-        if runs.is_empty() && (refused.is_empty() || existing.is_none()) {
+        // Refusals and limits alone make no batch.
+        let changes_batch = existing.is_some() && (has_limits || !refused.is_empty());
+        if runs.is_empty() && !changes_batch {
             return Ok(self.dispatch_response(&state, &request, ids, &batch, 0));
         }
         let creates_batch = existing.is_none();
@@ -107,6 +123,7 @@ impl Server {
             submitter: request.submitter.clone(),
             at,
             refused,
+            options: knows_admission.then(|| BatchOptions { limits: request.limits, has_dispatches: true, images: Vec::new() }),
         };
         let index = self.propose(Command::StartRuns { runs: Box::new(new) }).await?.index;
         // The entry can be that of an earlier attempt, which may have chosen another batch.
@@ -129,8 +146,8 @@ impl Server {
         let addition = state.batch_addition(&request.key.namespace, extended, index);
         let outcome_of = |ordinal: u32, input: &DispatchInput| -> Result<(Dispatched, Option<Text>), ServerError> {
             if let Some(addition) = addition.filter(|addition| addition.started.contains(ordinal)) {
-                let key = ids.run(&request.key, input, ordinal, addition.at);
-                let eval_id = Some(request_id::evaluation_of(&key));
+                let key = JobKey::new(request.key.namespace.clone(), ids.dispatched(&request.key, &input.id_prefix, ordinal, addition.at));
+                let eval_id = (!addition.is_lazy).then(|| request_id::evaluation_of(&key));
                 return Ok((Dispatched { job_id: key.id, job_create_index: index, eval_id, index }, Some(extended.clone())));
             }
             check(usable_parent(checked, &request.key)?, input).map_err(invalid)?;
@@ -174,70 +191,9 @@ impl Server {
         Ok(self.propose(Command::CancelBatch { key: (namespace, id), submitter, at: Timestamp::now() }).await?.index)
     }
 
-    pub async fn retry_batch(&self, request: RetryBatch) -> Result<BatchRetried, ServerError> {
-        let state = self.store().load();
-        if let Some(index) = self.written_before() {
-            return retry_response(&self.store().load(), &request, index);
-        }
-        let batch = existing_batch(&state, &request.namespace, &request.id)?;
-        if unsuccessful(batch.counts, &request) == 0 {
-            return Ok(BatchRetried { retried: 0, remaining: 0, index: batch.modify_index });
-        }
-        let parent = Arc::clone(usable_parent(&state, &batch.parent)?);
-        let repetitions = Box::pin(self.find_repetitions(&state, &parent, &request)).await?;
-        let ids = Ids::of_request();
-        let at = Timestamp::now();
-        let mut runs = Vec::new();
-        for (ordinal, (item, input)) in (0..).zip(repetitions) {
-            runs.push(NewRun { repeats: Some(item), ..ids.new_run(&parent.key, &input, ordinal, at) });
-        }
-        let new = NewRuns {
-            parent,
-            batch: request.id.clone(),
-            creates_batch: false,
-            runs,
-            refused: Vec::new(),
-            submitter: request.submitter.clone(),
-            at,
-        };
-        let index = self.propose(Command::StartRuns { runs: Box::new(new) }).await?.index;
-        retry_response(&self.store().load(), &request, index)
-    }
-
-    /// The attempts to repeat and their parameters, by position. Fails if there is none.
-    async fn find_repetitions(
-        &self,
-        state: &State,
-        parent: &Job,
-        request: &RetryBatch,
-    ) -> Result<Vec<(BatchItem, DispatchInput)>, ServerError> {
-        let mut found = BTreeMap::new();
-        let mut bytes = 0;
-        let mut problem = "the records of the runs have expired or cannot be read; dispatch them again".to_owned();
-        let mut cursor = None;
-        'pages: loop {
-            let job = Some(parent.key.id.clone());
-            let query = RunQuery { job, batch: Some(request.id.clone()), cursor, ..RunQuery::new(request.namespace.clone()) };
-            let page = self.list_runs(query).await?;
-            for record in &page.records {
-                let Some(item) = record.spec.batch.as_ref().filter(|item| is_to_repeat(state, item, request)) else { continue };
-                match repetition_of(state, parent, record) {
-                    Ok(input) => {
-                        bytes += bytes_of(&input);
-                        found.insert(item.position, (item.clone(), input));
-                    }
-                    Err(reason) => problem = format!("run {:?} cannot be retried: {reason}", record.key.id),
-                }
-                if found.len() >= MAX_RUNS_PER_REQUEST || bytes >= MAX_RETRY_BYTES {
-                    break 'pages;
-                }
-            }
-            cursor = page.next;
-            if cursor.is_none() {
-                break;
-            }
-        }
-        if found.is_empty() { Err(invalid(problem)) } else { Ok(found.into_values().collect()) }
+    /// Whether all servers know batches of images, limits, and runs without a job.
+    async fn knows_admission(&self) -> bool {
+        Box::pin(self.raft().can_use_level(ADMISSION_SINCE)).await
     }
 }
 
@@ -254,9 +210,17 @@ fn usable_parent<'a>(state: &'a State, key: &JobKey) -> Result<&'a Arc<Job>, Ser
     let parent = state.job(key).ok_or(ServerError::NotFound("job not found".into()))?;
     refuse_stopped(parent)?;
     if parent.periodic.is_some() {
-        return Err(invalid(format!("job {:?} is periodic, so its children cannot be in a batch", key.id)));
+        return Err(periodic_parent(key));
     }
     Ok(parent)
+}
+
+fn periodic_parent(key: &JobKey) -> ServerError {
+    invalid(format!("job {:?} is periodic, so its children cannot be in a batch", key.id))
+}
+
+fn needs_upgrade() -> ServerError {
+    ServerError::NotSupported("this batch needs pannier 0.18 on all servers; finish the upgrade first".into())
 }
 
 fn known_run(state: &State, parent: &JobKey, input: &DispatchInput) -> Option<KnownRun> {
@@ -265,7 +229,7 @@ fn known_run(state: &State, parent: &JobKey, input: &DispatchInput) -> Option<Kn
 
 /// The first batch that has a token of the request, and can take `added` more runs.
 fn batch_to_join(state: &State, request: &DispatchBatch, added: usize) -> Option<Text> {
-    let has_room = |batch: &Arc<Batch>| !batch.is_cancelled && batch.counts.total() as usize + added <= MAX_POSITIONS;
+    let has_room = |batch: &Arc<Batch>| !batch.is_cancelled && !batch.is_halted && batch.counts.total() as usize + added <= MAX_POSITIONS;
     let mut known = request.dispatches.iter().filter_map(|input| known_run(state, &request.key, input)?.batch);
     known.find(|id| state.batch(&request.key.namespace, id).is_some_and(has_room))
 }
@@ -278,45 +242,4 @@ fn has_single_dispatches(state: &State, request: &DispatchBatch) -> bool {
 
 fn last_index(outcomes: &[Result<Dispatched, ServerError>]) -> u64 {
     outcomes.iter().flatten().map(|run| run.index).max().unwrap_or(0)
-}
-
-fn unsuccessful(counts: RunCounts, request: &RetryBatch) -> u32 {
-    if request.includes_cancelled { counts.failed + counts.cancelled } else { counts.failed }
-}
-
-fn is_to_repeat(state: &State, item: &BatchItem, request: &RetryBatch) -> bool {
-    let newest = state.batch_position(&request.namespace, item).filter(|newest| newest.attempt == item.attempt);
-    newest.is_some_and(|newest| newest.status == RunStatus::Failed || (request.includes_cancelled && newest.status == RunStatus::Cancelled))
-}
-
-fn repetition_of(state: &State, parent: &Job, record: &RunRecord) -> Result<DispatchInput, String> {
-    let inputs = record.spec.inputs.clone();
-    if let Some((name, _)) = inputs.iter().find(|(_, file)| state.input_file(&parent.key.namespace, &file.sha256).is_none()) {
-        return Err(format!("its input file {name:?} has expired; upload it again"));
-    }
-    // The other keys come from the parent, whose current values apply.
-    let mut meta = record.meta.clone();
-    let rules = parent.parameterized.as_ref();
-    meta.retain(|key, _| rules.is_some_and(|rules| rules.meta_required.contains(key) || rules.meta_optional.contains(key)));
-    let input = DispatchInput {
-        payload: record.payload.clone(),
-        meta,
-        priority: Some(record.priority),
-        inputs,
-        literal: record.spec.literal.clone(),
-        ..DispatchInput::default()
-    };
-    check(parent, &input)?;
-    Ok(input)
-}
-
-fn bytes_of(input: &DispatchInput) -> usize {
-    let meta: usize = input.meta.iter().map(|(key, value)| key.len() + value.len()).sum();
-    let files: usize = input.inputs.iter().map(|(name, file)| name.len() + file.sha256.len()).sum();
-    input.payload.len() + meta + files
-}
-
-fn retry_response(state: &State, request: &RetryBatch, index: u64) -> Result<BatchRetried, ServerError> {
-    let addition = state.batch_addition(&request.namespace, &request.id, index).ok_or(ServerError::NotFound("batch not found".into()))?;
-    Ok(BatchRetried { retried: addition.started.count(), remaining: unsuccessful(addition.counts, request), index })
 }

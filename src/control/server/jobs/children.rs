@@ -1,6 +1,6 @@
 //! Child jobs of periodic and parameterized jobs, and the requests that start one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::{DispatchInput, Dispatched, Registered, Server, ServerError, check_registration, evaluation_of, request_id};
@@ -99,57 +99,60 @@ pub(crate) fn scheduled(parent: &Job, at: Timestamp, now: Timestamp) -> Child {
 
 /// The child of a parameterized job. `unique` distinguishes children that are dispatched in the same second.
 fn dispatched(parent: &Job, request: &DispatchInput, now: Timestamp, unique: u32) -> Child {
-    let id = dispatch_id(&parent.key, request, now, unique);
+    let id = dispatch_id(&parent.key, &request.id_prefix, now, unique);
     let job = parent.dispatch(parameters_of(id, request), None, request.submitter.clone());
     Child { evaluation: evaluation_of(&job, EvalTrigger::JobRegister, now), job: job.into() }
 }
 
-pub(super) fn dispatch_id(parent: &JobKey, request: &DispatchInput, now: Timestamp, unique: u32) -> Text {
-    let dash = if request.id_prefix.is_empty() { "" } else { "-" };
-    format!("{}/dispatch-{}{dash}{}-{unique:08x}", parent.id, request.id_prefix, now.seconds()).into()
+pub(super) fn dispatch_id(parent: &JobKey, prefix: &str, now: Timestamp, unique: u32) -> Text {
+    let dash = if prefix.is_empty() { "" } else { "-" };
+    format!("{}/dispatch-{prefix}{dash}{}-{unique:08x}", parent.id, now.seconds()).into()
 }
 
 pub(super) fn parameters_of(id: Text, request: &DispatchInput) -> RunParameters {
-    let DispatchInput { payload, meta, priority, inputs, literal, .. } = request.clone();
-    RunParameters { id, payload, meta, priority, inputs, literal }
+    let DispatchInput { payload, meta, priority, inputs, literal, stdin, input_directories, .. } = request.clone();
+    RunParameters { id, payload, meta, priority, inputs, literal, stdin, input_directories, ..RunParameters::default() }
 }
 
 pub(super) fn refuse_stopped(parent: &Job) -> Result<(), ServerError> {
     if parent.stop { Err(ServerError::Invalid(vec![format!("Specified job {:?} is stopped", parent.key.id)])) } else { Ok(()) }
 }
 
-/// Checks a dispatch against the rules of its parameterized job. The error texts are Nomad's.
 pub(super) fn check(parent: &Job, request: &DispatchInput) -> Result<(), String> {
-    let rules = parent.parameterized.as_ref().filter(|_| !parent.dispatched);
-    let rules = rules.ok_or_else(|| format!("Specified job {:?} is not a parameterized job", parent.key.id))?;
-    match (&*rules.payload, request.payload.is_empty()) {
-        ("required", true) => return Err("Payload is not provided but required by parameterized job".to_owned()),
-        ("forbidden", false) => return Err("Payload provided but forbidden by parameterized job".to_owned()),
-        _ => {}
-    }
-    if request.payload.len() > MAX_PAYLOAD {
-        return Err(format!("Payload exceeds maximum size; {} > {MAX_PAYLOAD}", request.payload.len()));
-    }
-    EnvironmentSize::default().add_meta(&request.meta).map_err(|error| format!("Meta: {error}"))?;
-    let missing: Vec<&Text> = rules.meta_required.iter().filter(|key| !request.meta.contains_key(*key)).collect();
-    if !missing.is_empty() {
-        return Err(format!("Dispatch did not provide required meta keys: {missing:?}"));
-    }
-    let permitted: BTreeSet<&Text> = rules.meta_required.iter().chain(&rules.meta_optional).collect();
-    let unpermitted: Vec<&Text> = request.meta.keys().filter(|key| !permitted.contains(key)).collect();
-    if !unpermitted.is_empty() {
-        return Err(format!("Dispatch request included unpermitted metadata keys: {unpermitted:?}"));
-    }
+    check_rules(parent, &request.payload, &request.meta)?;
     if request.id_prefix.len() > MAX_PREFIX || request.id_prefix.contains(|c: char| c.is_whitespace() || c.is_control()) {
         return Err(format!("the id's prefix must be at most {MAX_PREFIX} bytes without spaces and control characters"));
     }
     Ok(())
 }
 
+/// Checks a run against the rules of its parameterized job. The error texts are Nomad's.
+pub(super) fn check_rules(parent: &Job, payload: &[u8], meta: &BTreeMap<Text, Text>) -> Result<(), String> {
+    let rules = parent.parameterized.as_ref().filter(|_| !parent.dispatched);
+    let rules = rules.ok_or_else(|| format!("Specified job {:?} is not a parameterized job", parent.key.id))?;
+    match (&*rules.payload, payload.is_empty()) {
+        ("required", true) => return Err("Payload is not provided but required by parameterized job".to_owned()),
+        ("forbidden", false) => return Err("Payload provided but forbidden by parameterized job".to_owned()),
+        _ => {}
+    }
+    if payload.len() > MAX_PAYLOAD {
+        return Err(format!("Payload exceeds maximum size; {} > {MAX_PAYLOAD}", payload.len()));
+    }
+    EnvironmentSize::default().add_meta(meta).map_err(|error| format!("Meta: {error}"))?;
+    let missing: Vec<&Text> = rules.meta_required.iter().filter(|key| !meta.contains_key(*key)).collect();
+    if !missing.is_empty() {
+        return Err(format!("Dispatch did not provide required meta keys: {missing:?}"));
+    }
+    let permitted: BTreeSet<&Text> = rules.meta_required.iter().chain(&rules.meta_optional).collect();
+    let unpermitted: Vec<&Text> = meta.keys().filter(|key| !permitted.contains(key)).collect();
+    if !unpermitted.is_empty() {
+        return Err(format!("Dispatch request included unpermitted metadata keys: {unpermitted:?}"));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use pannier_model::job::{Parameterized, Periodic};
     use pannier_model::{JobType, fixtures};

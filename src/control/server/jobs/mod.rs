@@ -62,9 +62,7 @@ impl Server {
     pub async fn register_job(&self, request: RegisterJob) -> Result<Registered, ServerError> {
         check_registration(&self.store().load())?;
         let mut job = request.job;
-        if job.followed_images().any(|image| image.digest.is_empty()) {
-            Box::pin(self.pin_new_tags(&mut job)).await;
-        }
+        self.pin_followed_images(&mut job).await;
         let state = self.store().load();
         let mut enforce_index = request.enforce_index;
         if let Some(current) = state.job(&job.key) {
@@ -88,14 +86,14 @@ impl Server {
         self.register(job, request.submission, enforce_index, request.eval_priority, EvalTrigger::JobRegister).await
     }
 
-    pub(super) async fn register(
-        &self,
-        mut job: Job,
-        submission: Option<Submission>,
-        enforce_index: Option<u64>,
-        eval_priority: Option<u8>,
-        trigger: EvalTrigger,
-    ) -> Result<Registered, ServerError> {
+    async fn pin_followed_images(&self, job: &mut Job) {
+        if job.followed_images().any(|image| image.digest.is_empty()) {
+            Box::pin(self.pin_new_tags(job)).await;
+        }
+    }
+
+    /// Sets the fields of a new version that depend on the level of the servers, and refuses what they cannot run.
+    async fn complete_version(&self, job: &mut Job) -> Result<(), ServerError> {
         if job.has_steps_per_node() && !Box::pin(self.raft().can_use_level(pannier_model::workflow::PER_NODE_SINCE)).await {
             let problem = "`depends_on` and `run_once` in a system job need version 0.17 on all servers; finish the upgrade first";
             return Err(ServerError::Invalid(vec![problem.to_owned()]));
@@ -104,10 +102,22 @@ impl Server {
             self.record_level_before_volume().await?;
         }
         job.submitter = self.storable(job.submitter.take()).await;
-        job.informs_handlers = has_handlers(&job) && Box::pin(self.raft().can_use_level(retry::HANDLERS_SINCE)).await;
-        if job.release.is_none() && self.can_have_release(&job).await {
+        job.informs_handlers = has_handlers(job) && Box::pin(self.raft().can_use_level(retry::HANDLERS_SINCE)).await;
+        if job.release.is_none() && self.can_have_release(job).await {
             job.release = Some(Arc::default());
         }
+        Ok(())
+    }
+
+    pub(super) async fn register(
+        &self,
+        mut job: Job,
+        submission: Option<Submission>,
+        enforce_index: Option<u64>,
+        eval_priority: Option<u8>,
+        trigger: EvalTrigger,
+    ) -> Result<Registered, ServerError> {
+        self.complete_version(&mut job).await?;
         let now = Timestamp::now();
         let key = job.key.clone();
         let evaluation = self.evaluation_for(&job, trigger, eval_priority, now);
@@ -145,7 +155,7 @@ impl Server {
         (!is_idle).then(|| Box::new(Evaluation { priority: priority.unwrap_or(evaluation.priority), ..evaluation }))
     }
 
-    /// Stops a job. Its allocations are stopped; its record is kept unless `purge` is set.
+    /// Stops a job. Its allocations are stopped; its record is kept unless `purge` is set. A run without a job is cancelled.
     pub async fn deregister_job(
         &self,
         key: JobKey,
@@ -159,10 +169,14 @@ impl Server {
         if let Some(before) = self.registered_before(&key) {
             return Ok(before);
         }
-        let job = self.existing_job(&key)?;
+        // A waiting run needs the evaluation only if it gets its job before this command.
+        let waiting = self.store().load().job_of_waiting_run(&key).map(Arc::new);
+        let was_waiting = waiting.is_some();
+        let job = waiting.map_or_else(|| self.existing_job(&key), Ok)?;
         let evaluation = self.evaluation_for(&job, EvalTrigger::JobDeregister, eval_priority, now);
         let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
         let reply = self.propose(Command::DeregisterJob { key, purge, evaluation, no_shutdown_delay, at: now, submitter }).await?;
+        let eval_id = eval_id.filter(|id| !was_waiting || self.store().load().evaluation(*id).is_some());
         Ok(Registered { eval_id, index: reply.index, job_modify_index: reply.index })
     }
 

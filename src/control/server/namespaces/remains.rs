@@ -158,7 +158,6 @@ fn history_of_jobs(state: &State, name: &Text) -> Collected {
         evaluations: state.evaluations().filter(|row| is_removed(&row.job)).map(|row| row.id).collect(),
         allocations: state.allocations().filter(|row| is_removed(&row.job.key)).map(|row| row.id).collect(),
         deployments: state.deployments().filter(|row| is_removed(&row.job.key)).map(|row| row.id).collect(),
-        expired_results: state.job_results().filter(|row| is_removed(&row.key)).map(|row| row.key.clone()).collect(),
         ..Collected::default()
     }
 }

@@ -75,6 +75,14 @@ fn unused_inputs(state: &State, age: Duration, now: Timestamp) -> Vec<&StoredInp
             unused.remove(&row.key());
         }
     }
+    for (namespace, inputs) in state.inputs_of_runs_without_job() {
+        if unused.is_empty() {
+            break;
+        }
+        for row in inputs.values().filter_map(|input| state.stored_input(namespace, &input.sha256)) {
+            unused.remove(&row.key());
+        }
+    }
     unused.into_values().collect()
 }
 

@@ -1,6 +1,7 @@
 //! Requests about batches. There is no node, so all runs wait.
 
 use super::*;
+use pannier_model::batch::BatchLimits;
 use pannier_model::run::RunCounts;
 use pannier_state::batch_requests::{BatchDispatched, CancelBatch, DispatchBatch, RetryBatch};
 
@@ -13,7 +14,14 @@ async fn with_parent() -> Lone {
 
 fn sweep(payloads: &[&str]) -> DispatchBatch {
     let dispatches = payloads.iter().map(|text| DispatchInput { payload: text.as_bytes().to_vec(), ..DispatchInput::default() }).collect();
-    DispatchBatch { key: JobKey::new("default", "sweep"), batch: None, dispatches, refused: Vec::new(), submitter: None }
+    DispatchBatch {
+        key: JobKey::new("default", "sweep"),
+        batch: None,
+        dispatches,
+        refused: Vec::new(),
+        limits: BatchLimits::default(),
+        submitter: None,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,6 +61,23 @@ async fn a_cancelled_batch_takes_no_runs_and_is_retried_once() {
     assert_eq!(counts(), RunCounts { queued: 3, ..RunCounts::default() });
     let payloads: Vec<u8> = server.store().load().jobs().filter(|job| !job.stop).flat_map(|job| job.payload.clone()).collect();
     assert_eq!(payloads, b"abc");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dispatches_get_their_jobs_at_once_unless_the_batch_has_a_limit() {
+    let lone = with_parent().await;
+    let limits = BatchLimits { max_running: std::num::NonZeroU32::new(1), max_failures: None };
+    let first = lone.server.dispatch_batch(DispatchBatch { limits, ..with_tokens(&["a", "b"]) }).await.unwrap();
+    let more = lone.server.dispatch_batch(DispatchBatch { batch: first.batch.clone(), ..sweep(&["c"]) }).await.unwrap();
+    assert_eq!(more.outcomes[0].as_ref().unwrap().eval_id, None);
+    let parent = JobKey::new("default", "sweep");
+    assert_eq!(lone.server.store().load().children(&parent).count(), 1);
+    assert_eq!(lone.server.store().load().waiting_runs_of(&parent), 2);
+
+    let single = lone.server.dispatch_job(parent.clone(), with_tokens(&["b"]).dispatches.remove(0)).await.unwrap();
+    assert_eq!(&*single.job_id, run_ids(&first)[1], "a single dispatch knows the token of a waiting run");
+    lone.server.dispatch_batch(sweep(&["d", "e"])).await.unwrap();
+    assert_eq!(lone.server.store().load().children(&parent).count(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Jobs with steps, with the real scheduler and the real `apply`.
 
+mod admission;
 mod batch;
 mod downloads;
 mod interruptions;

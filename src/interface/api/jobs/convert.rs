@@ -52,7 +52,7 @@ fn children(state: &State, parent: &Job) -> JobChildrenSummary {
     let counts = state.child_counts(&parent.key);
     let outcomes = state.parent_runs(&parent.key).map(|runs| runs.counts).unwrap_or_default();
     JobChildrenSummary {
-        pending: counts.pending.into(),
+        pending: (counts.pending + state.waiting_runs_of(&parent.key)).into(),
         running: counts.running.into(),
         dead: counts.dead.into(),
         succeeded: outcomes.succeeded.into(),

@@ -1,6 +1,7 @@
 //! Requests that start children of parameterized and periodic jobs.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use super::register::priority;
 use crate::ApiError;
@@ -8,6 +9,7 @@ use crate::call::{Call, HandlerResult};
 use crate::handles::{DispatchInput, DispatchJob, Dispatched, ForcePeriodicJob, ServerError};
 use crate::runs::input_files;
 use pannier_model::Text;
+use pannier_model::batch::BatchLimits;
 use pannier_model::run_text::Literal;
 use pannier_state::batch_requests::DispatchBatch;
 use pannier_wire::convert::optional_id;
@@ -53,7 +55,8 @@ pub async fn dispatch_batch(call: Call) -> HandlerResult {
         }
     }
     let batch = (!request.batch_id.is_empty()).then(|| Text::from(request.batch_id));
-    let started = call.api.server.submit(DispatchBatch { key, batch, dispatches, refused, submitter: call.submitter() }).await?;
+    let limits = BatchLimits { max_running: NonZeroU32::new(request.max_running), max_failures: NonZeroU32::new(request.max_failures) };
+    let started = call.api.server.submit(DispatchBatch { key, batch, dispatches, refused, limits, submitter: call.submitter() }).await?;
 
     let mut outcomes = started.outcomes.into_iter();
     let mut batches = started.batches.into_iter();

@@ -1,4 +1,4 @@
-//! `GET /v1/jobs/results`: the newest record of each run whose job is gone, and the stored results of other collected jobs.
+//! `GET /v1/jobs/results`: the newest record of each run whose job is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Included;
@@ -11,10 +11,10 @@ use crate::{ApiError, VisibleState, page};
 use pannier_auth::{Capability, Resource};
 use pannier_model::run_archive::{RunCursor, RunQuery};
 use pannier_model::{JobKey, Text, namespace};
-use pannier_state::{KeyRange, Table};
+use pannier_state::Table;
 use pannier_wire::types::job_result::JobResult;
 
-/// The largest page. Servers without records keep no more results than this.
+/// The largest page.
 const MAX_ROWS: usize = 32_768;
 
 /// The rows of the requested page, and the first row of the next one.
@@ -31,10 +31,9 @@ pub async fn list(call: Call) -> HandlerResult {
     }
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Jobs]).await?;
-    let range = page::from_start(page::jobs_with_prefix(&namespace, &list.prefix), &list)?;
+    let has_rows = page::from_start(page::jobs_with_prefix(&namespace, &list.prefix), &list)?.is_some();
     let mut rows = Rows { list, by_key: BTreeMap::new(), unreadable: 0 };
-    if let Some(range) = range {
-        rows.add_stored(&view.state, range)?;
+    if has_rows {
         for name in names_of(&view.state, namespace) {
             rows.add_records(&call, &view.state, name).await?;
         }
@@ -60,18 +59,6 @@ fn names_of(state: &VisibleState, requested: Namespace) -> BTreeSet<Text> {
 }
 
 impl Rows {
-    fn add_stored(&mut self, state: &VisibleState, range: KeyRange<JobKey>) -> Result<(), ApiError> {
-        let mut stored = state.job_results_by_key(range);
-        while !self.is_full() {
-            let next = if self.list.reverse { stored.next_back() } else { stored.next() };
-            let Some(result) = next else { break };
-            if result.key.id.starts_with(&self.list.prefix) {
-                self.add(&result.key, JobResult::from(&**result))?;
-            }
-        }
-        Ok(())
-    }
-
     /// Records can only be read in ascending order, so a reversed page reads all that are before it.
     async fn add_records(&mut self, call: &Call, state: &VisibleState, name: Text) -> Result<(), ApiError> {
         let within = page::jobs_with_prefix(&Namespace::One(name.clone()), &self.list.prefix);

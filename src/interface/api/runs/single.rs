@@ -8,8 +8,7 @@ use crate::call::{Call, HandlerResult};
 use crate::handles::DeregisterJob;
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::JobKey;
-use pannier_model::run::{RunRecord, RunStatus};
-use pannier_state::State;
+use pannier_model::run::RunRecord;
 use pannier_wire::types::run::Run;
 
 /// Size limit of each of the two streams in a response.
@@ -21,7 +20,7 @@ pub async fn read(call: Call) -> HandlerResult {
     let wants_output = call.query.flag("output", true)?;
     super::catch_up(&call).await?;
     let changes = call.api.server.store().watch_job(&key);
-    wait::until(&call, changes, |state| has_ended(state, &key)).await?;
+    wait::until(&call, changes, |state| state.has_run_ended(&key)).await?;
     let record = find(&call, &key).await?;
     let mut run = describe(&call, &record);
     if wants_output && record.status.has_ended() {
@@ -37,8 +36,12 @@ pub async fn cancel(call: Call) -> HandlerResult {
     if !record.status.has_ended() {
         let submitter = call.submitter();
         let stop = DeregisterJob { key: key.clone(), purge: false, no_shutdown_delay: false, eval_priority: None, submitter };
-        call.api.server.submit(stop).await?;
+        let outcome = call.api.server.submit(stop).await;
         record = find(&call, &key).await?;
+        // A run that has ended meanwhile may have no job to stop.
+        if !record.status.has_ended() {
+            outcome?;
+        }
     }
     call.plain(&describe(&call, &record))
 }
@@ -55,11 +58,6 @@ pub async fn result(call: Call) -> HandlerResult {
 
 async fn find(call: &Call, key: &JobKey) -> Result<RunRecord, ApiError> {
     call.api.server.find_run(key).await?.ok_or_else(|| ApiError::not_found("run not found"))
-}
-
-/// A job that has left the state has ended, too.
-fn has_ended(state: &State, key: &JobKey) -> bool {
-    state.job(key).and_then(|job| state.run_status(job)).is_none_or(RunStatus::has_ended)
 }
 
 /// The record, with the reason if the run waits.

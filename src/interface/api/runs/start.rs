@@ -10,7 +10,7 @@ use crate::handles::{DispatchInput, DispatchJob, RegisterJob};
 use crate::router::add_warning;
 use crate::{ApiError, audit, jobs};
 use pannier_auth::{Capability, Resource};
-use pannier_model::run::RunSpec;
+use pannier_model::run::{IMAGE_RUN_PREFIX, RunSpec};
 use pannier_model::run_archive::{RunCursor, RunQuery};
 use pannier_model::run_text::Literal;
 use pannier_model::{Job, JobKey, Text};
@@ -18,9 +18,6 @@ use pannier_state::request_id;
 use pannier_util::clock::Timestamp;
 use pannier_util::percent;
 use pannier_wire::types::run::RunRequest;
-
-/// The ID of a run without a parent is `run-<Unix seconds>-<suffix>`. The archive relies on IDs that sort by time.
-const ID_PREFIX: &str = "run-";
 
 /// How far back the run of an earlier attempt is searched. Most repetitions come at once; a request id counts for a day.
 const SEARCHED_SECONDS: [i64; 2] = [600, 2 * 24 * 3600];
@@ -99,9 +96,9 @@ async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError
     if call.query.get("idempotency_token").is_some() {
         return Err(ApiError::bad_request("idempotency_token cannot be used with Image: send the header X-Pannier-Request-Id"));
     }
-    // The suffix is the same in each attempt of this request, but the time is not.
+    // The archive relies on IDs that sort by time. The suffix is the same in each attempt of this request, but the time is not.
     let suffix = format!("-{:012x}", request_id::new_object() & 0xffff_ffff_ffff);
-    let id = format!("{ID_PREFIX}{}{suffix}", Timestamp::now().seconds());
+    let id = format!("{IMAGE_RUN_PREFIX}{}{suffix}", Timestamp::now().seconds());
     let parsed = jobs::json::from_request(call, Capability::RegisterJob, specification::job(&id, request)?)
         .map_err(|error| ApiError { message: specification::with_request_fields(&error.message), ..error })?;
     let mut key = parsed.job.key.clone();
@@ -109,7 +106,7 @@ async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError
     let inputs = input_files(&call.api.server.store().load(), &key.namespace, &request.inputs)?;
     let literal = if request.literal { Literal::Everything } else { Literal::Nothing };
     let registration = RegisterJob {
-        job: Job { submitter: call.submitter(), run: Some(Arc::new(RunSpec { batch: None, inputs, literal })), ..parsed.job },
+        job: Job { submitter: call.submitter(), run: Some(Arc::new(RunSpec { inputs, literal, ..RunSpec::default() })), ..parsed.job },
         submission: None,
         enforce_index: Some(0),
         eval_priority: None,
@@ -127,14 +124,14 @@ async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError
 
 async fn started_before(call: &Call, namespace: &Text, suffix: &str) -> Result<JobKey, ApiError> {
     for seconds in SEARCHED_SECONDS {
-        let first_id = format!("{ID_PREFIX}{}", Timestamp::now().seconds() - seconds);
+        let first_id = format!("{IMAGE_RUN_PREFIX}{}", Timestamp::now().seconds() - seconds);
         let mut cursor = Some(RunCursor { id: first_id.into(), start_index: 0 });
         while cursor.is_some() {
             let page = call.api.server.list_runs(RunQuery { cursor, ..RunQuery::new(namespace.clone()) }).await?;
             if let Some(record) = page.records.iter().find(|record| record.key.id.ends_with(suffix)) {
                 return Ok(record.key.clone());
             }
-            cursor = page.next.filter(|next| next.id.starts_with(ID_PREFIX));
+            cursor = page.next.filter(|next| next.id.starts_with(IMAGE_RUN_PREFIX));
         }
     }
     Err(removed_since())

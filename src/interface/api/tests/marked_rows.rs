@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::World;
 use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
-use pannier_model::job_result::{JobOutcome, JobResult};
 use pannier_model::namespace::Namespace;
 use pannier_model::node_pool::NodePool;
 use pannier_model::signing_key::KeyId;
@@ -13,7 +12,6 @@ use pannier_model::{
     AllocClientStatus, AllocId, AllocationUpdate, ConfigValue, Deployment, DeploymentId, DeploymentStatus, EvalId, Job, JobKey, JobType,
     Node, NodeId, Scaling, fixtures,
 };
-use pannier_state::command::Collected;
 use pannier_state::objects::Write;
 use pannier_state::{Command, Submission};
 use pannier_util::clock::Timestamp;
@@ -138,19 +136,10 @@ pub fn deployment(job: &Job, id: DeploymentId, description: &str) -> Deployment 
 
 fn add_result_and_variable(world: &World, key: &JobKey) {
     let at = Timestamp(1);
-    let result = JobResult {
-        key: JobKey::new(key.namespace.clone(), marker(key, "result")),
-        create_index: 1,
-        job_modify_index: 1,
-        submit_time: at,
-        outcome: JobOutcome::Complete,
-        wanted: 1,
-        complete: 1,
-        finished_at: None,
-        tasks: Vec::new(),
-        collected_at: at,
-    };
-    world.apply(Command::CollectGarbage { collected: Collected { results: vec![result], ..Collected::default() } });
+    let run = JobKey::new(key.namespace.clone(), marker(key, "result"));
+    let job = Arc::new(Job { key: run.clone(), run: Some(Arc::default()), ..fixtures::job(&run.id, JobType::Batch, 1) });
+    world.apply(Command::RegisterJob { job, submission: None, enforce_index: None, evaluation: None, at });
+    world.apply(Command::DeregisterJob { key: run, purge: true, evaluation: None, no_shutdown_delay: false, at, submitter: None });
     let items = SealedItems { key: KeyId(1), bytes: serde_json::json!({ "password": marker(key, "item") }).to_string().into() };
     world.apply(Command::ChangeVariable {
         key: VariableKey { namespace: key.namespace.clone(), path: marker(key, "variable").into() },

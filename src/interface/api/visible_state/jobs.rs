@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use super::VisibleState;
 use pannier_auth::{Capability, Principal, Resource};
-use pannier_model::job_result::JobResult;
 use pannier_model::restart::{Cause, Restart};
 use pannier_model::scaling::ScalingEvents;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, NodeId, Text};
@@ -99,10 +98,6 @@ impl VisibleState {
     /// The source text of this version of a job.
     pub fn submission(&self, job: &Job) -> Option<&Arc<Submission>> {
         self.state.submission(&job.reference()).filter(|_| self.reads_job(&job.key) && !self.hides_credentials_of(job))
-    }
-
-    pub fn job_results_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<JobResult>> {
-        self.state.job_results_by_key(range).filter(|row| self.reads_job(&row.key))
     }
 
     /// An allocation that the principal may read.

@@ -30,9 +30,10 @@ impl VisibleState {
         self.state.run_record(job).map(|record| self.run(&record))
     }
 
-    /// Whether a job that is gone may have left a record. Only the archive can tell for sure.
+    /// Whether a run without a job may have a record. Only the archive can tell for sure.
     pub fn may_have_record(&self, key: &JobKey) -> bool {
-        self.reads_job(key) && (self.state.unarchived_run(key).is_some() || self.archived_ranges().any(|range| range.may_contain(key)))
+        let is_in_state = self.state.is_run_without_job(key) || self.state.unarchived_run(key).is_some();
+        self.reads_job(key) && (is_in_state || self.archived_ranges().any(|range| range.may_contain(key)))
     }
 
     /// Where a list must begin to include the last `count` collected runs of `parent`. `None` if it has none.
@@ -72,6 +73,16 @@ impl VisibleState {
         if let Some((shown, item)) = run.batch.as_mut().zip(record.spec.batch.as_ref()) {
             let newest = self.state.batch_position(&record.key.namespace, item);
             shown.retried = newest.is_some_and(|newest| newest.attempt > item.attempt);
+        }
+        if record.status == RunStatus::Queued
+            && let Some(wait) = self.state.batch_wait(&record.key)
+        {
+            let reason = if wait.is_at_max_running {
+                "its batch already has as many runs as MaxRunning allows"
+            } else {
+                "earlier runs of its batch have not started yet"
+            };
+            return Run { queue_position: Some(wait.queue_position), message: reason.to_owned(), ..run };
         }
         if let Some(reason) = self.why_run_waits(record) {
             run.message = reason;

@@ -121,7 +121,7 @@ async fn submit(client: &Client, job: &str, runs: &[JobDispatchRequest]) -> anyh
     let mut submission = Submission::default();
     for part in runs.chunks(RUNS_PER_REQUEST) {
         let sent = submission.ids.len() + submission.refused.len();
-        let request = JobDispatchBatchRequest { dispatches: part.to_vec(), batch_id: submission.batch.clone() };
+        let request = JobDispatchBatchRequest { dispatches: part.to_vec(), batch_id: submission.batch.clone(), ..Default::default() };
         let response = match client.dispatch_jobs(job, &request).await {
             Err(error) if sent > 0 => bail!("only the first {sent} of {} runs are confirmed: {error}", runs.len()),
             response => response?,

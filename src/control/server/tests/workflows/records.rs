@@ -30,6 +30,7 @@ fn start(world: &mut World, parent: &Job, names: &[&str], repeats: Option<BatchI
         runs,
         submitter: None,
         at: world.now,
+        options: None,
     };
     world.state.must(Command::StartRuns { runs: Box::new(runs) });
     world.schedule();
@@ -64,7 +65,6 @@ fn each_run_of_a_job_leaves_one_record() {
     let statuses: Vec<_> = world.state.unarchived_runs().map(|(_, record)| record.status).collect();
     assert_eq!(statuses, [RunStatus::Succeeded, RunStatus::Cancelled, RunStatus::Failed]);
     assert_eq!(**world.state.unarchived_runs_from(&job.key).next().unwrap(), first);
-    assert_eq!(world.state.job_results().count(), 0);
     world.state.must(Command::ArchiveRuns { writes: Vec::new(), through: 2 });
     assert_eq!(world.state.unarchived_runs_from(&job.key).count(), 1);
 }

@@ -85,6 +85,7 @@ impl FakeServer {
                 responder.send(Dispatched { job_id, job_create_index: 7, eval_id, index: 7 });
             }
             Operation::DispatchBatch(_, responder) => responder.send(Default::default()),
+            Operation::StartBatch(_, responder) => responder.send(Ok(Default::default())),
             Operation::CancelBatch(..) | Operation::RetryBatch(..) => return Err(ServerError::NotFound("batch not found".into())),
             Operation::StopAllocation(request, responder) => {
                 let transitions = vec![(request.id, DesiredTransition { reschedule: true, ..Default::default() })];

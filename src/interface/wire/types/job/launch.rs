@@ -41,6 +41,17 @@ pub struct JobDispatchBatchRequest {
     /// Adds the runs to this batch of the same job. Empty: they join the batch of the known tokens, or else are a new batch.
     #[serde(rename = "BatchID", deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
     pub batch_id: String,
+    /// At most this many runs of the batch have unfinished jobs. The others get their jobs later, so no run has an `EvalID`. 0 keeps the
+    /// limit of the batch, which has none at first.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_zero")]
+    pub max_running: u32,
+    /// After this many failed runs, those that have not started are cancelled. 0 keeps the limit of the batch, which has none at first.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_zero")]
+    pub max_failures: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// Answer to many dispatches, in their order.
