@@ -105,6 +105,7 @@ mod sources;
 mod splits;
 mod start_cost;
 mod steps;
+mod sweeps;
 mod system_calls;
 mod task_directories;
 mod task_files;

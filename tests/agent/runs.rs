@@ -154,21 +154,23 @@ fn a_run_reads_its_input_and_its_result_outlasts_its_job() {
 #[test]
 fn a_shortened_result_is_an_error_also_in_the_archives() {
     let agent = TestAgent::start();
-    register_sweep(&agent, "echo answer | tee $PANNIER_RESULT_DIR/out", "");
+    // Each part has 589 kB, so the servers copy only stdout.
+    register_sweep(&agent, "seq 100000 | tee $PANNIER_RESULT_DIR/out; seq 100000 >&2", "");
     let (_, run) = post(&agent, "", START_AND_WAIT, &json!({"Job": "sweep"}));
-    assert_eq!(run["Stdout"], "answer\n", "{run}");
+    assert!(text(&run["Stderr"]).ends_with("\n100000\n"));
+    let path = format!("/v1/run/{}", text(&run["ID"]));
+    agent.wait("the copy", || agent.get(&format!("{path}?output=false"))["Result"]["OnServers"] == false);
     let alloc = text(&run["Tasks"][0]["AllocID"]);
     let directory = agent.data_dir().join("alloc").join(alloc);
-    for file in ["alloc/data/out", "alloc/logs/t.stdout.0"] {
+    for file in ["alloc/data/out", "alloc/logs/t.stderr.0"] {
         std::fs::write(directory.join(file), "").unwrap();
     }
     let status = |path: &str| agent.try_get(path).unwrap().0;
     for route in ["cat", "stream"] {
         assert_eq!(status(&format!("/v1/client/fs/{route}/{alloc}?path=/alloc/data/out&follow=false")), 500, "{route}");
     }
-    assert_eq!(status(&format!("/v1/client/fs/logs/{alloc}?task=t&type=stdout")), 500);
+    assert_eq!(status(&format!("/v1/client/fs/logs/{alloc}?task=t&type=stderr")), 500);
 
-    let path = format!("/v1/run/{}", text(&run["ID"]));
     let assert_damaged = || {
         assert_eq!(status(&format!("{path}/result")), 500);
         let run = agent.get(&path);
