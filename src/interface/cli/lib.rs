@@ -138,8 +138,8 @@ enum ClientCommand {
     /// Run and manage jobs
     #[command(subcommand, after_help = "Examples:\n  pannier job run web.nomad.hcl\n  pannier job status web")]
     Job(jobs::JobCommand),
-    /// Follow, cancel and retry the batches of runs that `job dispatch -batch` starts
-    #[command(subcommand, after_help = "Examples:\n  pannier batch list\n  pannier batch status -wait batch-0a1b")]
+    /// Run a command for many lines of input, and follow, cancel and retry such batches of runs
+    #[command(subcommand, after_help = "Examples:\n  pannier batch run -image alpine -- echo < lines.txt\n  pannier batch list")]
     Batch(batches::BatchCommand),
     /// Show and control allocations: logs, files, commands inside tasks
     #[command(subcommand, after_help = "Examples:\n  pannier alloc status 0a1b2c3d\n  pannier alloc logs -f 0a1b2c3d")]
@@ -347,6 +347,7 @@ fn exit_code(outcome: Outcome) -> ExitCode {
 fn run_client(command: ClientCommand, page: Option<ui::PageRequest>, check_drivers: CheckDrivers, repairs: Repairs) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let handles_interrupts = match &command {
+        ClientCommand::Batch(command) => command.handles_interrupts(),
         ClientCommand::Var(command) => command.handles_interrupts(),
         ClientCommand::Compose(command) => command.handles_interrupts(),
         _ => false,

@@ -18,7 +18,7 @@ pub const LETTER: char = 't';
 
 /// Verbs whose `-json` is about a file, or prints a stream of lines.
 const WITHOUT_DOCUMENT: &str = "job logs,job plan,job run,job template,job validate,monitor,namespace apply,node pool apply,node pool init,\
-    compose events,operator upgrade,plan,quota apply,quota init,run,validate,volume init";
+    batch results,batch run,compose events,operator upgrade,plan,quota apply,quota init,run,validate,volume init";
 
 static TEMPLATE: OnceLock<Template> = OnceLock::new();
 static WAS_RENDERED: AtomicBool = AtomicBool::new(false);

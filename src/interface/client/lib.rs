@@ -75,7 +75,7 @@ pub use exec::{ExecInputs, ExecOutputs};
 pub use files::LogRequest;
 pub use jobs::StopOptions;
 pub use request::{ApiRequest, Rows};
-pub use runs::{RunFilter, RunList};
+pub use runs::{ResultOrder, RunFilter, RunList, StartedBatch};
 pub use stream::{ByteStream, JsonStream};
 pub use tls::{Tls, TlsOptions};
 pub use ui_proxy::UiProxy;

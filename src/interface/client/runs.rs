@@ -5,11 +5,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::{Method, header};
+use hyper::{HeaderMap, Method, header};
 
-use super::{ApiRequest, ByteStream, Client, ClientError, NEXT_TOKEN_HEADER};
+use super::{ApiRequest, ByteStream, Client, ClientError, JsonStream, NEXT_TOKEN_HEADER};
 use pannier_util::go_duration;
-use pannier_wire::types::run::{Batch, BatchRetryRequest, BatchRetryResponse, Run, RunRequest, StoredInput};
+use pannier_wire::types::run::{Batch, BatchRequest, BatchRetryRequest, BatchRetryResponse, Run, RunRequest, StoredInput};
+
+/// The servers wait no longer in one request.
+const MAX_WAIT: Duration = Duration::from_secs(300);
 
 /// Selects runs. An empty field selects all.
 #[derive(Debug, Clone, Copy, Default)]
@@ -28,6 +31,24 @@ pub struct RunList {
     pub next_token: String,
     /// Says that records are missing.
     pub warning: Option<String>,
+}
+
+/// A batch that has got runs.
+#[derive(Debug, Clone)]
+pub struct StartedBatch {
+    pub batch: Batch,
+    /// About values of the request that are valid, but probably not meant.
+    pub warnings: Vec<String>,
+}
+
+/// When the runs of a batch are sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResultOrder {
+    /// By position and at once, also those that have not ended.
+    AsTheyAre,
+    /// By position, each after its end. After five minutes, the rest comes as it is.
+    InTurn,
+    AsTheyEnd,
 }
 
 impl Client {
@@ -53,8 +74,7 @@ impl Client {
         // The token contains the ID of a job, which need not be ASCII.
         let text = |value: &header::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let next_token = response.headers().get(NEXT_TOKEN_HEADER).map(text).unwrap_or_default();
-        let warning = response.headers().get(header::WARNING).map(text);
-        let warning = warning.and_then(|header| header.split('"').nth(1).map(str::to_owned));
+        let warning = warnings(response.headers()).into_iter().next();
         let body = self.collect(response).await?;
         let runs = serde_json::from_slice(&body).map_err(|source| ClientError::Decode { path, source })?;
         Ok(RunList { runs, next_token, warning })
@@ -75,6 +95,33 @@ impl Client {
         self.fetch(request.bytes(content)).await
     }
 
+    /// Starts a batch, or adds runs to the one that the request names.
+    pub async fn start_batch(&self, body: &BatchRequest) -> Result<StartedBatch, ClientError> {
+        let request = ApiRequest::new(Method::POST, &["batches"]);
+        let path = request.path.clone();
+        let undecodable = |source| ClientError::Decode { path: path.clone(), source };
+        let response = self.send_checked(request.json(body).map_err(undecodable)?).await?;
+        let warnings = warnings(response.headers());
+        let batch = serde_json::from_slice(&self.collect(response).await?).map_err(undecodable)?;
+        Ok(StartedBatch { batch, warnings })
+    }
+
+    /// The newest attempt of each position from `from` on, with its output.
+    pub async fn batch_results(&self, id: &str, from: u32, order: ResultOrder) -> Result<JsonStream<Run>, ClientError> {
+        let request = ApiRequest::get(&["batch", id, "results"]).query("from", from.to_string());
+        let request = match order {
+            ResultOrder::AsTheyAre => request,
+            ResultOrder::InTurn => with_wait(request, MAX_WAIT),
+            ResultOrder::AsTheyEnd => request.flag("follow", true),
+        };
+        self.open_json(request).await
+    }
+
+    /// Deletes the batch with the records and the results of its runs.
+    pub async fn delete_batch(&self, id: &str) -> Result<(), ClientError> {
+        self.execute(ApiRequest::new(Method::DELETE, &["batch", id])).await
+    }
+
     /// The batches of `job`, or of all jobs if it is empty.
     pub async fn batches(&self, job: &str) -> Result<Vec<Batch>, ClientError> {
         self.fetch_list(ApiRequest::get(&["batches"]).query("job", job)).await
@@ -91,6 +138,12 @@ impl Client {
     pub async fn retry_batch(&self, id: &str, request: &BatchRetryRequest) -> Result<BatchRetryResponse, ClientError> {
         self.put(ApiRequest::new(Method::PUT, &["batch", id, "retry"]), request).await
     }
+}
+
+/// The sentences of the `Warning` headers, which look like `299 pannier "sentence"`.
+fn warnings(headers: &HeaderMap) -> Vec<String> {
+    let sentence = |value: &header::HeaderValue| String::from_utf8_lossy(value.as_bytes()).split('"').nth(1).map(str::to_owned);
+    headers.get_all(header::WARNING).iter().filter_map(sentence).collect()
 }
 
 fn with_wait(request: ApiRequest, wait: Duration) -> ApiRequest {

@@ -7,7 +7,7 @@ use crate::page_context::PageContext;
 use pannier_auth::{Capability, Resource};
 
 /// The beginnings of the names of actions that stop or delete something. Their buttons are never the primary one.
-const DESTRUCTIVE: [&str; 8] = ["stop", "purge", "delete", "fail", "drain", "collect", "restore", "cancel-release"];
+const DESTRUCTIVE: [&str; 9] = ["stop", "purge", "delete", "fail", "drain", "collect", "restore", "cancel-release", "cancel-batch"];
 
 pub struct Action<'a> {
     /// Part of the URL that the form is sent to; see [`crate::actions`].

@@ -105,6 +105,15 @@ async fn a_parent_shows_its_batches() {
 }
 
 #[tokio::test]
+async fn the_list_of_jobs_finds_a_batch_and_offers_to_cancel_it() {
+    let mut state = State::default();
+    state.add_to_sweep("batch-1", 0..3, None, Timestamp::now());
+    let page = open(&state, "/ui/jobs?q=batch-1").await;
+    assert_says(&page, &["Batches", "batch-1 sweep 3 0 0 0 0"]);
+    assert!(page.contains("/ui/do/cancel-batch") && !page.contains("/ui/do/retry-batch"), "{page}");
+}
+
+#[tokio::test]
 async fn jobs_are_scheduled_and_completed() {
     let (mut state, at) = (State::default(), Timestamp::now());
     state.add_node(1, at);

@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::bail;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::console::note;
 use super::render;
-use crate::output::note;
+use crate::style::printable;
 use crate::wait::retry;
-use pannier_client::{Client, ClientError};
+use pannier_client::{Client, ClientError, RunFilter};
 use pannier_wire::types::run::Batch;
 
 /// The server answers after this time, or as soon as the batch has ended.
@@ -24,9 +25,7 @@ pub struct Reminder(Option<String>);
 
 impl Reminder {
     pub fn new(namespace: &str, id: &str) -> Self {
-        let wait = render::command("status -wait", namespace, id);
-        let cancel = render::command("cancel", namespace, id);
-        Self(Some(format!("The runs that were dispatched continue.\n  To wait:   {wait}\n  To cancel: {cancel}")))
+        Self(Some(continuation(namespace, id)))
     }
 
     pub fn dismiss(mut self) {
@@ -40,6 +39,13 @@ impl Drop for Reminder {
             note(text);
         }
     }
+}
+
+/// Says how to go on with a batch that the command leaves running.
+pub fn continuation(namespace: &str, id: &str) -> String {
+    let wait = render::command("status -wait", namespace, id);
+    let cancel = render::command("cancel", namespace, id);
+    format!("The runs that were dispatched continue.\n  To wait:   {wait}\n  To cancel: {cancel}")
 }
 
 /// Returns the batch after its end.
@@ -65,7 +71,12 @@ async fn follow(client: &Client, batch: &mut Batch, shows_progress: bool) -> Res
     let mut last_line = String::new();
     let mut next_line = Instant::now();
     let mut next_query = Instant::now();
+    let mut has_reported_unplaceable = false;
     while !batch.status.has_ended() {
+        if batch.unplaceable && !has_reported_unplaceable {
+            has_reported_unplaceable = true;
+            note(&Box::pin(unplaceable_warning(client, batch)).await);
+        }
         let line = render::counts(batch);
         if shows_progress && line != last_line && Instant::now() >= next_line {
             note(&line);
@@ -78,4 +89,12 @@ async fn follow(client: &Client, batch: &mut Batch, shows_progress: bool) -> Res
         *batch = retry(|| client.batch(&id, QUERY_WAIT)).await?;
     }
     Ok(())
+}
+
+/// The warning has the reason of one such run, if that can be read.
+async fn unplaceable_warning(client: &Client, batch: &Batch) -> String {
+    let queued = client.runs(RunFilter { job: "", batch: &batch.id, status: "queued" }, "").await.unwrap_or_default();
+    let example = queued.runs.iter().find(|run| run.unplaceable);
+    let reason = example.map(|run| format!("\n{}: {}", run.id, printable(&run.message))).unwrap_or_default();
+    format!("Warning: {}{reason}", render::unplaceable(batch))
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use crate::jobs::failures::plural;
 use crate::style::Style;
 use crate::table::{Cell, Pairs, Table, section};
 use crate::time;
@@ -31,6 +32,27 @@ pub fn counts(batch: &Batch) -> String {
     if batch.refused > 0 {
         parts.push(format!("{} more refused at dispatch", batch.refused));
     }
+    if batch.lost_results > 0 {
+        parts.push(format!("{} result{} lost", batch.lost_results, plural(batch.lost_results.into())));
+    }
+    if batch.unplaceable {
+        parts.push("some unplaceable".to_owned());
+    }
+    if batch.halted {
+        parts.push("halted".to_owned());
+    }
+    parts.join(", ")
+}
+
+/// Such as `4 running, 10 failures`. Empty if there are none.
+fn limits(batch: &Batch) -> String {
+    let mut parts = Vec::new();
+    if batch.max_running > 0 {
+        parts.push(format!("{} running", batch.max_running));
+    }
+    if batch.max_failures > 0 {
+        parts.push(format!("{} failure{}", batch.max_failures, plural(batch.max_failures.into())));
+    }
     parts.join(", ")
 }
 
@@ -39,6 +61,9 @@ pub fn table(batches: &[Batch]) -> Table {
     for batch in batches {
         let submitted = time::at_text(Some(&batch.submitted_at));
         table.row([(&batch.id).into(), (&batch.job).into(), Cell::status(&batch.status), submitted.into(), counts(batch).into()]);
+    }
+    if batches.iter().any(|batch| !limits(batch).is_empty()) {
+        table.column("Limits", batches.iter().map(|batch| limits(batch).into()));
     }
     table
 }
@@ -50,6 +75,7 @@ pub fn status(batch: &Batch, style: Style) -> String {
     facts.add("Namespace", &batch.namespace);
     facts.add("Status", Cell::status(&batch.status));
     facts.add("Runs", counts(batch));
+    facts.add_some("Limits", &limits(batch));
     if let Some(submitter) = &batch.submitter {
         facts.add("Submitter", submitter.to_string());
     }
@@ -63,13 +89,46 @@ pub fn status(batch: &Batch, style: Style) -> String {
         }
         text.push_str(&section(style, "Failures", &format!("{}\n\n{}", causes.render(style), advice(batch))));
     }
+    if batch.lost_results > 0 {
+        text.push_str(&section(style, "Lost Results", &lost_results(batch)));
+    }
+    if batch.unplaceable {
+        text.push_str(&section(style, "Unplaceable", &unplaceable(batch)));
+    }
     text
+}
+
+/// What to do about a batch that has ended. `None` if it has no failed runs and no lost results.
+pub fn next_steps(batch: &Batch) -> Option<String> {
+    let mut steps = Vec::new();
+    if batch.counts.failed > 0 {
+        steps.push(advice(batch));
+    }
+    if batch.lost_results > 0 {
+        steps.push(lost_results(batch));
+    }
+    (!steps.is_empty()).then(|| steps.join("\n"))
+}
+
+fn lost_results(batch: &Batch) -> String {
+    let (count, retry) = (batch.lost_results, command("retry", &batch.namespace, &batch.id));
+    format!("No reachable node has the whole result of {count} run{}\n`{retry}` repeats such runs", plural(count.into()))
+}
+
+pub fn unplaceable(batch: &Batch) -> String {
+    let list = list_command(batch, "queued");
+    format!("Some runs fit no node of the cluster, and wait until one joins\n`{list}` says why")
+}
+
+fn list_command(batch: &Batch, status: &str) -> String {
+    format!("pannier job runs{} -status {status} -batch {}", namespace_flag(&batch.namespace), quoted(&batch.id))
 }
 
 /// What to do about the failed runs.
 pub fn advice(batch: &Batch) -> String {
-    let list = format!("pannier job runs{} -status failed -batch {}", namespace_flag(&batch.namespace), quoted(&batch.id));
-    format!("`{list}` lists the failed runs\n`{}` repeats them", command("retry", &batch.namespace, &batch.id))
+    let (list, retry) = (list_command(batch, "failed"), command("retry", &batch.namespace, &batch.id));
+    let also = if batch.halted { ", and the runs that were cancelled when the batch reached its limit of failures" } else { "" };
+    format!("`{list}` lists the failed runs\n`{retry}` repeats them{also}")
 }
 
 #[cfg(test)]
@@ -82,6 +141,16 @@ mod tests {
             "Counts": {"Succeeded": 3, "Failed": 1, "Queued": 6}, "Failures": {"timed-out": 1}});
         let text = status(&serde_json::from_value(batch).unwrap(), Style::PLAIN);
         for part in ["3 of 10 succeeded, 1 failed, 6 queued", "timed-out  1", "pannier batch retry -namespace lab b1"] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_status_has_limits_lost_results_and_unplaceable_runs() {
+        let batch = serde_json::json!({"ID": "b1", "Namespace": "default", "Job": "run-*", "Total": 3, "Counts": {"Succeeded": 2, "Queued": 1},
+            "MaxRunning": 4, "MaxFailures": 1, "LostResults": 2, "Unplaceable": true});
+        let text = status(&serde_json::from_value(batch).unwrap(), Style::PLAIN);
+        for part in ["4 running, 1 failure", "2 results lost", "`pannier batch retry b1`", "-status queued -batch b1"] {
             assert!(text.contains(part), "{text}");
         }
     }

@@ -1,4 +1,4 @@
-//! Ctrl-C during `up`: the first one ends the wait, and only the second one ends a change or its rollback.
+//! Ctrl-C during `up` or `batch run`: the first one ends the wait, and only the second one ends a change or its rollback.
 
 use anyhow::Context as _;
 use futures_util::future::OptionFuture;

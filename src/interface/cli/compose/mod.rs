@@ -22,7 +22,7 @@ mod format;
 pub mod history;
 mod image_nodes;
 mod inspect;
-mod interrupts;
+pub(crate) mod interrupts;
 mod log_follower;
 mod log_reader;
 mod logs;

@@ -34,14 +34,14 @@ struct Submission {
     reminder: Option<Reminder>,
 }
 
-/// A line of the batch file in JSON form.
+/// A line of the batch file. This is also its JSON form.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Run {
+pub struct Run {
     #[serde(alias = "Meta")]
-    meta: BTreeMap<String, String>,
+    pub meta: BTreeMap<String, String>,
     #[serde(alias = "Payload")]
-    payload: String,
+    pub payload: String,
 }
 
 /// Parses a batch file into one request per line. `template` provides the values that a line does not set.
@@ -50,16 +50,8 @@ struct Run {
 /// When a line is neither metadata nor JSON, or the file has no runs.
 pub fn runs(source: &str, template: &JobDispatchRequest) -> anyhow::Result<Vec<JobDispatchRequest>> {
     let mut runs = Vec::new();
-    for (number, line) in source.lines().enumerate().map(|(index, line)| (index + 1, line.trim())) {
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let run = if line.starts_with('{') {
-            serde_json::from_str::<Run>(line).with_context(|| format!("line {number}"))?
-        } else {
-            let meta = batch_line::words(line).and_then(|words| meta_of(&words));
-            Run { meta: meta.with_context(|| format!("line {number}"))?, ..Run::default() }
-        };
+    for (index, line) in source.lines().enumerate().filter(|(_, line)| !is_skipped(line)) {
+        let run = parse_line(line).with_context(|| format!("line {}", index + 1))?;
         let mut request = JobDispatchRequest { payload: run.payload.into_bytes(), ..template.clone() };
         request.meta.extend(run.meta);
         runs.push(request);
@@ -68,6 +60,22 @@ pub fn runs(source: &str, template: &JobDispatchRequest) -> anyhow::Result<Vec<J
         bail!("it contains no runs");
     }
     Ok(runs)
+}
+
+/// Whether the line is blank or a comment.
+pub fn is_skipped(line: &str) -> bool {
+    let line = line.trim();
+    line.is_empty() || line.starts_with('#')
+}
+
+/// # Errors
+/// When the line is neither metadata nor JSON.
+pub fn parse_line(line: &str) -> anyhow::Result<Run> {
+    let line = line.trim();
+    if line.starts_with('{') {
+        return Ok(serde_json::from_str(line)?);
+    }
+    Ok(Run { meta: meta_of(&batch_line::words(line)?)?, ..Run::default() })
 }
 
 /// Dispatches the runs. With `-wait`, also waits until they have ended.

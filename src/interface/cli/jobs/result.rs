@@ -63,7 +63,7 @@ impl ResultArgs {
 }
 
 /// Each of several allocations gets a subdirectory, because their files may have the same names.
-async fn download_all(client: &Client, run: &Run, directory: &Path) -> anyhow::Result<()> {
+pub async fn download_all(client: &Client, run: &Run, directory: &Path) -> anyhow::Result<()> {
     let allocations: BTreeSet<&str> = run.tasks.iter().map(|task| task.alloc_id.as_str()).collect();
     if allocations.len() <= 1 {
         return download(client, &run.id, "", directory).await;
@@ -137,6 +137,7 @@ fn facts(run: &Run) -> Pairs {
     facts.add_some("Image", &run.image);
     facts.add_some("Command", &run.command.join(" "));
     facts.add_some("Meta", &runs::meta(run));
+    facts.add_some("Env", &runs::pairs(&run.env));
     facts.add_some("Inputs", &run.inputs.keys().map(String::as_str).collect::<Vec<_>>().join(", "));
     facts.add("Submitted", time::at_text(Some(&run.submitted_at)));
     facts.add("Started", time::at_text(run.started_at.as_deref()));

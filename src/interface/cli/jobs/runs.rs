@@ -1,5 +1,8 @@
 //! `job runs`: the records of runs.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use clap::Args;
 
 use crate::connection::Connection;
@@ -18,6 +21,7 @@ use pannier_wire::types::status::RunStatus;
 #[command(after_help = "\
 Examples:
   pannier job runs encode
+  pannier job runs -reverse
   pannier job runs -status failed -batch batch-0a1b
   pannier job runs -json")]
 pub struct RunsArgs {
@@ -30,6 +34,9 @@ pub struct RunsArgs {
     /// Show only the runs with this status
     #[arg(long, value_name = "STATUS", value_parser = ["queued", "running", "succeeded", "failed", "cancelled"])]
     status: Option<String>,
+    /// Show the newest runs first
+    #[arg(long)]
+    reverse: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -50,7 +57,10 @@ impl RunsArgs {
         let job = self.job.as_deref().unwrap_or_default();
         let filter = RunFilter { job, batch: &batch_id, status: self.status.as_deref().unwrap_or_default() };
         let first = client.runs(filter, "").await?;
-        let runs = with_further_pages(&client, filter, first).await?;
+        let mut runs = with_further_pages(&client, filter, first).await?;
+        if self.reverse {
+            sort_newest_first(&mut runs);
+        }
         show(self.json, &runs, || table(&runs).render_or("No runs", session.style))?;
         Ok(Exit::Ok)
     }
@@ -75,21 +85,36 @@ pub async fn with_further_pages(client: &Client, filter: RunFilter<'_>, mut page
     Ok(runs)
 }
 
+/// The runs of one request have the same time, so their positions decide.
+fn sort_newest_first(runs: &mut [Run]) {
+    runs.sort_by_cached_key(|run| Reverse((time::nanos(&run.submitted_at), run.batch.as_ref().map(|item| item.position))));
+}
+
 fn table(runs: &[Run]) -> Table {
     let mut table = Table::new(["ID", "Status", "Cause", "Exit Code", "Submitted", "Meta"]);
     for run in runs {
         let cause = run.cause.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string);
         let code = run.exit_code.map_or_else(|| "-".to_owned(), |code| code.to_string());
         let submitted = time::at_text(Some(&run.submitted_at));
-        let is_retried = run.batch.as_ref().is_some_and(|item| item.retried);
-        let status = if is_retried { format!("{} (retried)", run.status).into() } else { Cell::status(&run.status) };
-        table.row([(&run.id).into(), status, cause.into(), code.into(), submitted.into(), meta(run).into()]);
+        table.row([(&run.id).into(), status(run), cause.into(), code.into(), submitted.into(), meta(run).into()]);
+    }
+    if runs.iter().any(|run| !run.env.is_empty()) {
+        table.column("Env", runs.iter().map(|run| pairs(&run.env).into()));
     }
     if runs.iter().any(|run| run.status == RunStatus::Queued) {
         table.column("Queue Position", runs.iter().map(queue_position));
         table.column("Reason", runs.iter().map(waiting_reason));
     }
     table
+}
+
+fn status(run: &Run) -> Cell {
+    let is_retried = run.batch.as_ref().is_some_and(|item| item.retried);
+    let remarks = [(is_retried, "retried"), (run.result_lost, "result lost"), (run.unplaceable, "unplaceable")];
+    match remarks.into_iter().find(|(applies, _)| *applies) {
+        Some((_, remark)) => format!("{} ({remark})", run.status).into(),
+        None => Cell::status(&run.status),
+    }
 }
 
 fn queue_position(run: &Run) -> Cell {
@@ -102,6 +127,11 @@ fn waiting_reason(run: &Run) -> Cell {
 }
 
 pub fn meta(run: &Run) -> String {
-    let pairs: Vec<String> = run.meta.iter().map(|(key, value)| format!("{key}={}", quoted(value))).collect();
+    pairs(&run.meta)
+}
+
+/// Such as `N=3 title='My film'`.
+pub fn pairs(values: &BTreeMap<String, String>) -> String {
+    let pairs: Vec<String> = values.iter().map(|(key, value)| format!("{key}={}", quoted(value))).collect();
     pairs.join(" ")
 }

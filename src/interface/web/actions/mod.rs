@@ -3,6 +3,7 @@
 mod access;
 mod alerts;
 mod allocations;
+mod batches;
 mod cluster;
 mod hosts;
 mod jobs;
@@ -42,6 +43,8 @@ const DONE: &[(&str, &str)] = &[
     ("retry-steps-job", "What had failed or was skipped is being repeated."),
     ("launch-job", "The job was launched."),
     ("run-job", "The job was accepted."),
+    ("cancel-batch", "The batch was cancelled."),
+    ("retry-batch", "The runs are being repeated."),
     ("promote", "The deployment was promoted."),
     ("skip-windows", "The deployment passes over its windows."),
     ("fail", "The deployment was marked as failed."),
@@ -114,6 +117,7 @@ async fn execute(context: &PageContext, name: &str, body: &str) -> Result<Outcom
     let form = checked(context, body)?;
     match name {
         "promote" | "skip-windows" | "fail" | "pause" | "resume" => jobs::change_deployment(context, name, &form).await,
+        "cancel-batch" | "retry-batch" => Box::pin(batches::change(context, name, &form)).await,
         "collect-garbage" => cluster::collect_garbage(context).await,
         "open-terminal" => terminal::page(context, &form).map(Outcome::Shown),
         "close-host" | "open-host" => hosts::change(context, name, &form).await,

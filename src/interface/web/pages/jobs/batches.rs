@@ -1,42 +1,105 @@
-//! The batches on the page of a parameterized job.
+//! The batches on the page of a parameterized job, and below the list of jobs.
 
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
 
+use crate::action::Action;
 use crate::components::{self, Severity};
-use pannier_api::VisibleState;
+use crate::page_context::PageContext;
+use pannier_auth::{Capability, Resource};
 use pannier_model::Job;
+use pannier_model::batch::Batch;
+use pannier_util::shell::{namespace_flag, quoted};
+use pannier_wire::types::status::RunCause;
 
 const MAX_ROWS: usize = 10;
 
-pub fn section(state: &VisibleState, job: &Job) -> Markup {
-    let mut batches: Vec<_> = state.batches().filter(|batch| batch.parent == job.key).collect();
+pub fn of_job(context: &PageContext, job: &Job) -> Markup {
+    section(context, |batch| batch.parent == job.key, false)
+}
+
+/// The batches of all jobs and of images that have `part` in their id or in that of their job.
+pub fn matching(context: &PageContext, part: &str) -> Markup {
+    let is_named = |batch: &Batch| batch.id.contains(part) || batch.parent.id.contains(part);
+    section(context, |batch| context.shows(&batch.parent.namespace) && is_named(batch), true)
+}
+
+fn section(context: &PageContext, includes: impl Fn(&Batch) -> bool, names_jobs: bool) -> Markup {
+    let mut batches: Vec<&Batch> = context.state.batches().map(|batch| &**batch).filter(|batch| includes(batch)).collect();
     if batches.is_empty() {
         return html! {};
     }
+    let note = match batches.len() {
+        count if count > MAX_ROWS => format!("the newest {MAX_ROWS} of {count}; the filter of the list of jobs finds the others by id"),
+        _ => "newest first".to_owned(),
+    };
     batches.sort_by_key(|batch| Reverse(batch.create_index));
     batches.truncate(MAX_ROWS);
     let headings = html! {
-        th { "Batch" } th class="number" { "Queued" } th class="number wide" { "Running" } th class="number" { "Succeeded" }
-        th class="number" { "Failed" } th class="number wide" { "Cancelled" } th class="number wide" { "Submitted" }
+        th { "Batch" } @if names_jobs { th class="wide" { "Job" } }
+        th class="number" { "Queued" } th class="number wide" { "Running" } th class="number" { "Succeeded" }
+        th class="number" { "Failed" } th class="number wide" { "Cancelled" } th class="text" { "Failures" }
+        th class="number wide" { "Submitted" } th {}
     };
-    let rows = html! {
-        @for batch in batches {
-            @let counts = batch.counts;
-            tr {
-                td class="wraps" {
-                    code { (batch.id) }
-                    @if batch.refused > 0 { " " (Severity::Bad.label(&format!("{} refused", batch.refused))) }
-                }
-                td class="number" { (counts.queued) }
-                td class="number wide" { (counts.running) }
-                td class="number" { (counts.succeeded) }
-                td class="number" { @if counts.failed > 0 { (Severity::Bad.label(&counts.failed.to_string())) } @else { "0" } }
-                td class="number wide" { (counts.cancelled) }
-                td class="number wide quiet" { (components::time(batch.submitted_at)) }
+    let rows = html! { @for batch in batches { (row(context, batch, names_jobs)) } };
+    components::section("Batches", &note, &html! {}, &components::table(&headings, &rows))
+}
+
+fn row(context: &PageContext, batch: &Batch, names_job: bool) -> Markup {
+    let counts = batch.counts;
+    let lost_results = context.state.count_lost_results(batch);
+    let causes: Vec<String> = batch.failures.iter().map(|(cause, count)| format!("{count} {}", RunCause::from(*cause))).collect();
+    html! {
+        tr id={ (batch.id) "@" (batch.parent.namespace) } {
+            td class="wraps" {
+                code { (batch.id) }
+                @if batch.refused > 0 { " " (Severity::Bad.label(&format!("{} refused", batch.refused))) }
+                @if batch.is_halted { " " (Severity::Bad.label("halted")) }
+                @if lost_results > 0 { " " (Severity::Bad.label(&components::count(lost_results as usize, "lost result"))) }
+                @if context.state.is_batch_unplaceable(batch) { " " (Severity::Attention.label("unplaceable runs")) }
             }
+            @if names_job {
+                td class="wraps wide" { @if batch.is_of_images { (batch.parent.id) } @else { (components::job(&batch.parent)) } }
+            }
+            td class="number" { (counts.queued) }
+            td class="number wide" { (counts.running) }
+            td class="number" { (counts.succeeded) }
+            td class="number" { @if counts.failed > 0 { (Severity::Bad.label(&counts.failed.to_string())) } @else { "0" } }
+            td class="number wide" { (counts.cancelled) }
+            td class="text" { (causes.join(", ")) }
+            td class="number wide quiet" { (components::time(batch.submitted_at)) }
+            td class="buttons" { div class="actions" { (actions(context, batch, lost_results)) } }
         }
+    }
+}
+
+fn actions(context: &PageContext, batch: &Batch, lost_results: u32) -> Markup {
+    let (namespace, id) = (&*batch.parent.namespace, &*batch.id);
+    let target = format!("{id}@{namespace}");
+    let hidden = [("namespace", namespace), ("batch", id)];
+    let action = |name, capability, label, effect: &str, verb: &str| Action {
+        name,
+        target: &target,
+        label,
+        effect: effect.to_owned(),
+        command: format!("pannier batch {verb}{} {}", namespace_flag(namespace), quoted(id)),
+        hidden: &hidden,
+        inputs: None,
+        needs: (capability, Resource::Job(&batch.parent)),
     };
-    components::section("Batches", "newest first", &html! {}, &components::table(&headings, &rows))
+    let to_start = if batch.is_of_images { Capability::RegisterJob } else { Capability::DispatchJob };
+    let has_failures = batch.counts.failed > 0 || lost_results > 0;
+    let has_cancelled = batch.counts.cancelled > 0;
+    let choice = html! { label { input type="checkbox" name="cancelled" checked[!has_failures]; " Also repeat the cancelled runs" } };
+    html! {
+        @if has_failures || has_cancelled {
+            @let effect = "Repeats the runs that have failed or lost their result, and those that a halt has cancelled.";
+            @let retry = action("retry-batch", to_start, "Retry…", effect, if has_failures { "retry" } else { "retry -cancelled" });
+            ((Action { inputs: has_cancelled.then_some(choice), ..retry }).render(context))
+        }
+        @if !batch.has_ended() && !batch.is_cancelled {
+            (action("cancel-batch", Capability::DeregisterJob, "Cancel batch…", "Stops all runs that have not ended.", "cancel").render(context))
+        }
+    }
 }

@@ -51,7 +51,7 @@ fn content(context: &PageContext, job: &Job, search: &Search, total: &usage::Usa
         (crate::pages::jobs::deployment::render(context, job, &versions))
         (steps::of_job(state, job, &condition))
         (charts(job, total, Range::of(&search.range), &markers))
-        @if job.is_template() { (batches::section(state, job)) (runs) }
+        @if job.is_template() { (batches::of_job(context, job)) (runs) }
         @else { (crate::pages::jobs::instances::render(context, job, &each.history, search)) }
         @if beside.0.is_empty() { (version_history::section(job, &versions)) }
         @else { div class="split" { (version_history::section(job, &versions)) div class="stack" { (beside) } } }

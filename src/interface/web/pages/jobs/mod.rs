@@ -82,6 +82,7 @@ pub async fn render(context: &PageContext, search: &Search) -> Markup {
             @if shown.is_empty() { (components::empty("No job matches.", &html! {})) } @else { (table(state, &order, shown, &usage)) }
         }
         (parts)
+        @if status.is_empty() { (batches::matching(context, part)) }
     };
     layout::page(context, "Jobs", "/ui/jobs", &content)
 }

@@ -1,0 +1,169 @@
+//! `batch run`: one run for each line of standard input, as with GNU parallel.
+
+use std::io::IsTerminal as _;
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgGroup, Args};
+
+use super::console::note;
+use super::lines::{Line, LineUse};
+use super::printer::{OutputFlags, Printer};
+use super::run_flags::RunFlags;
+use super::submission::Submission;
+use super::{render, results};
+use crate::compose::interrupts::Interrupts;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::jobs::dispatch_inputs;
+use crate::output::print;
+use crate::wait::retry;
+use crate::{resolve, stdin};
+use pannier_client::{Client, ResultOrder};
+use pannier_util::text_file;
+use pannier_wire::types::run::{Batch, BatchRequest, RunRequest};
+
+/// Run a command once for each line of standard input, and print the outputs in order
+#[derive(Args)]
+#[command(group(ArgGroup::new("work").required(true).args(["image", "job"])))]
+#[command(after_help = "\
+Examples:
+  pannier batch run -image alpine -- sh -c 'echo $((LINE * LINE))' < numbers.txt
+  pannier batch run -image curlimages/curl -max-running 4 -max-failures 10 -- -sI https://{}/ < hosts.txt
+  pannier batch run -image python:3 -input fit.py -download out -- sh -c 'python $PANNIER_INPUT_DIR/fit.py \"$LINE\"' < seeds.txt
+  pannier batch run -job encode -detach < films.txt
+
+Each run has its line in $LINE, and in place of {} in the arguments. Without {}, the line is the last argument, unless the
+command is a shell with -c. Such a script must use \"$LINE\" instead of {}. Blank lines are skipped.
+With -job, a line has the parameters of a run, as for `job dispatch -batch`.
+
+Ctrl-C cancels the batch. The exit code is 1 unless all runs succeed, and 2 if they do but output or files are missing.")]
+pub struct RunArgs {
+    /// Container image of the runs
+    #[arg(long, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
+    image: Option<String>,
+    /// Id of a parameterized job, or the beginning of it
+    #[arg(long, value_name = "JOB", value_parser = NonEmptyStringValueParser::new())]
+    job: Option<String>,
+    /// The program and its arguments, as after the image in `docker run`
+    #[arg(value_name = "COMMAND", last = true, conflicts_with = "job")]
+    command: Vec<String>,
+    /// File or directory for $PANNIER_INPUT_DIR of each run, at most 256 MiB; may be given several times
+    #[arg(long, value_name = "PATH")]
+    input: Vec<PathBuf>,
+    #[command(flatten)]
+    shared: RunFlags,
+    /// Run at most this many at once
+    #[arg(long, value_name = "COUNT")]
+    max_running: Option<NonZeroU32>,
+    /// Start no further run after this many have failed
+    #[arg(long, value_name = "COUNT")]
+    max_failures: Option<NonZeroU32>,
+    /// Print the id of the batch, and return without waiting
+    #[arg(long, conflicts_with_all = ["json", "download"])]
+    detach: bool,
+    #[command(flatten)]
+    output: OutputFlags,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl RunArgs {
+    pub async fn run(self) -> Outcome {
+        let mut interrupts = Interrupts::listen_in_foreground()?;
+        let session = self.connection.open()?;
+        let line_use = if self.job.is_some() { LineUse::Dispatch } else { LineUse::of_command(&self.command)? };
+        let defaults = RunRequest { command: line_use.shared_command(), ..self.shared.defaults()? };
+        let Some(input) = interrupts.until_first(Box::pin(read_input())).await.transpose()? else { return Ok(Exit::Interrupted) };
+        let lines = line_use.lines(&input)?;
+        self.output.prepare_download(lines.len())?;
+
+        let prepared = interrupts.until_first(Box::pin(self.prepare(&session, defaults))).await;
+        let Some((client, request)) = prepared.transpose()? else { return Ok(Exit::Interrupted) };
+        let submission = Submission::new(&client, &line_use, request, &lines);
+        let Some(batch) = Box::pin(submit(&client, submission, &mut interrupts)).await? else { return Ok(Exit::Interrupted) };
+        if self.detach {
+            print(&batch.id)?;
+            return Ok(Exit::Ok);
+        }
+        Box::pin(self.print_results(&client, &batch, &lines, &mut interrupts)).await
+    }
+
+    /// Finds the job and uploads the inputs. Returns the client for their namespace, and the request without its runs.
+    async fn prepare(&self, session: &Session, mut defaults: RunRequest) -> anyhow::Result<(Client, BatchRequest)> {
+        let mut client = session.client.clone();
+        if let Some(prefix) = &self.job {
+            let job = resolve::job(session, prefix).await?;
+            client = job.client;
+            defaults.job = job.id;
+        }
+        let uploaded = dispatch_inputs::upload_with_directories(&client, &self.input).await?;
+        defaults.image = self.image.clone().unwrap_or_default();
+        defaults.inputs = uploaded.files;
+        defaults.input_directories = uploaded.directories;
+        let max_running = self.max_running.map_or(0, NonZeroU32::get);
+        let max_failures = self.max_failures.map_or(0, NonZeroU32::get);
+        Ok((client, BatchRequest { defaults, max_running, max_failures, ..BatchRequest::default() }))
+    }
+
+    async fn print_results(&self, client: &Client, batch: &Batch, lines: &[Line<'_>], interrupts: &mut Interrupts) -> Outcome {
+        note(&format!("Started {}", batch.id));
+        let printer = Printer::new(client, &self.output, lines);
+        let printing = Box::pin(results::print_until_ended(client, batch, ResultOrder::InTurn, printer));
+        if let Some(outcome) = interrupts.until_first(printing).await {
+            return outcome;
+        }
+        cancel(client, batch, interrupts).await;
+        Ok(Exit::Interrupted)
+    }
+}
+
+async fn read_input() -> anyhow::Result<String> {
+    ensure!(
+        !std::io::stdin().is_terminal(),
+        "standard input is a terminal: send a line for each run through a pipe or from a file, as in \
+         `seq 1 10 | pannier batch run -image alpine -- echo`"
+    );
+    let bytes = stdin::read_to_end().await.context("cannot read standard input")?;
+    text_file::source(&bytes).context("cannot read standard input")
+}
+
+/// Sends all lines. Returns `None` after Ctrl-C. A batch that has got only some of its lines is cancelled.
+async fn submit(client: &Client, mut submission: Submission<'_>, interrupts: &mut Interrupts) -> anyhow::Result<Option<Batch>> {
+    let mut started = None;
+    while !submission.is_complete() && !interrupts.has_any() {
+        // The first Ctrl-C waits for the response, which has the id of the batch.
+        let response = interrupts.until_second(Box::pin(submission.send_next())).await;
+        match response {
+            Some(Ok(batch)) => started = Some(batch),
+            Some(Err(error)) => {
+                let Some(batch) = &started else { return Err(error) };
+                cancel(client, batch, interrupts).await;
+                return Err(error.context(format!("only the first {} runs are confirmed", batch.total)));
+            }
+            None => {
+                note("Runs may have started; `pannier batch list` shows their batch, and `pannier batch cancel` stops it");
+                return Ok(None);
+            }
+        }
+    }
+    if let Some(batch) = started.as_ref().filter(|_| interrupts.has_any()) {
+        cancel(client, batch, interrupts).await;
+        return Ok(None);
+    }
+    Ok(started)
+}
+
+/// Cancels the batch, and says whether that has worked.
+async fn cancel(client: &Client, batch: &Batch, interrupts: &mut Interrupts) {
+    let cancelling = Box::pin(retry(|| client.cancel_batch(&batch.id)));
+    let command = render::command("cancel", &batch.namespace, &batch.id);
+    match interrupts.until_second(cancelling).await {
+        Some(Ok(after)) if after.cancelled => note(&format!("Batch {:?} cancelled: {}", batch.id, render::counts(&after))),
+        Some(Ok(after)) => note(&format!("Batch {:?} had already ended: {}", batch.id, render::counts(&after))),
+        Some(Err(error)) => note(&format!("The runs continue, because the batch cannot be cancelled: {error}\n  To cancel: {command}")),
+        None => note(&format!("The runs may continue.\n  To cancel: {command}")),
+    }
+}
