@@ -297,9 +297,10 @@ impl DecisionWriter<'_> {
 /// that wait for the quota.
 fn are_same_failures(a: &BTreeMap<Text, Arc<PlacementMetrics>>, b: &BTreeMap<Text, Arc<PlacementMetrics>>) -> bool {
     let lasting = |metrics: &PlacementMetrics| {
+        let is_unplaceable = metrics.is_unplaceable();
         let mut metrics = PlacementMetrics { changes: Vec::new(), ..metrics.clone() };
         metrics.quota.iter_mut().flat_map(|quota| &mut Arc::make_mut(quota).limits).for_each(|limit| limit.needed = 0);
-        metrics
+        (metrics, is_unplaceable)
     };
     let is_same = |a: &PlacementMetrics, b: &PlacementMetrics| if a.quota.is_some() { lasting(a) == lasting(b) } else { a == b };
     a.keys().eq(b.keys()) && a.values().zip(b.values()).all(|(a, b)| is_same(a, b))

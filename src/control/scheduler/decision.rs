@@ -140,6 +140,7 @@ impl Scheduler {
             stopped => return stop_everything(view, &due.key, stopped.as_deref(), &view.allocations_of_job(&due.key)),
         };
         let (groups, allocations) = steps::to_reconcile(view, &job);
+        let repeated_starts = self.repeated_starts(view, &job, &allocations, now);
         let due_ids = due.ids();
         let waiting = waiting_evaluations(view, &due.key, &due_ids);
         let deployment::DeploymentState { mut current, mut update } = deployment::current_state(view, &job, &allocations, now);
@@ -184,6 +185,7 @@ impl Scheduler {
             awaits_downloads,
             displaced: &displaced,
             staying: &order.staying,
+            repeated_starts: &repeated_starts,
             versions,
             permits,
             node_steps: node_steps.as_ref(),

@@ -10,6 +10,7 @@ use pannier_model::group::VolumeRequest;
 use pannier_model::plan::{Placement, PlacementMetrics};
 use pannier_model::quota_usage::QuotaState;
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::start_failure::{FailedStarts, Work};
 use pannier_model::volume_access::NamedVolumes;
 use pannier_model::workflow::{StepStatus, StepWork};
 use pannier_model::{
@@ -159,6 +160,14 @@ impl StateView for Overlaid<'_> {
 
     fn steps(&self, job: &Job) -> Vec<StepStatus> {
         self.view.steps(job)
+    }
+
+    fn work_of(&self, job: &Job, group: &Text) -> Option<Work> {
+        self.view.work_of(job, group)
+    }
+
+    fn failed_starts(&self, work: &Work) -> BTreeMap<NodeId, FailedStarts> {
+        self.view.failed_starts(work)
     }
 
     fn has_volumes(&self) -> bool {

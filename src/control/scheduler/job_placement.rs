@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Scheduler;
 use super::decision::{Decision, Reconciled};
+use super::feasibility::GroupProfile;
 use super::group_placement::{self, GroupOutcome, GroupRequest, Live};
 use super::packing::Fleet;
 use super::preempt::Preemptor;
@@ -14,7 +15,9 @@ use super::same_node::SameNode;
 use super::silent_nodes::UnsteadyNodes;
 use super::versions::{AllowedNodes, Versions};
 use super::volumes::{self, JobVolumes};
+use pannier_model::fit::Usage;
 use pannier_model::plan::PlacementMetrics;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 use pannier_model::workflow::IndexSet;
 use pannier_model::{Allocation, EvalId, Job, JobRef, JobType, NodeId, StopReason, TaskGroup, Text};
 
@@ -39,7 +42,8 @@ impl Scheduler {
         let evictions = self.residents.checkpoint();
         let newest = job.job_modify_index;
         let mut live = live_instances(&self.fleet, &reconciled);
-        let algorithm = view.algorithm_in(&job.node_pool);
+        // The runs of a batch often use more than they ask for, so they end sooner on all nodes than packed on one.
+        let algorithm = if job.batch_item().is_some() { SchedulerAlgorithm::Spread } else { view.algorithm_in(&job.node_pool) };
         let preempts = view.config().preempts(job.job_type);
         let mut conditional_stops: Vec<StopOrder> = Vec::new();
         let mut lacks_capacity = false;
@@ -88,6 +92,7 @@ impl Scheduler {
                 let may_fall_back = allowed.is_some() && !canary && !group.run_once && job.job_type == JobType::Service;
                 let asked = if may_fall_back { places.clone() } else { Vec::new() };
                 let displaced = if own.is_none() { std::mem::take(&mut displaces) } else { Vec::new() };
+                let avoided = self.avoided_nodes(view, job, group, context.now);
                 let request = GroupRequest {
                     job,
                     reference: &reference,
@@ -105,6 +110,7 @@ impl Scheduler {
                     volumes: None,
                     same_node: same_node.as_deref(),
                     unsteady: Some(&unsteady.nodes).filter(|nodes| replaces_silent && !nodes.is_empty()),
+                    failing: Some(&avoided.nodes).filter(|nodes| !nodes.is_empty()),
                     needs_free_disk: false,
                     allowed: allowed.as_ref(),
                     neighbours: &self.neighbours,
@@ -168,6 +174,12 @@ impl Scheduler {
                 let bare = || Arc::new(PlacementMetrics { nodes_evaluated, nodes_in_pool, ..PlacementMetrics::default() });
                 budget.explain(Arc::make_mut(decision.failed.entry(group.name.clone()).or_insert_with(bare)), queued, has_canaries);
             }
+            if job.job_type == JobType::Batch
+                && let Some(metrics) = decision.failed.get_mut(&group.name)
+                && !fits_on_empty_node(&self.fleet, group, &profile)
+            {
+                Arc::make_mut(metrics).mark_unplaceable();
+            }
             decision.stops.extend(stops);
             decision.in_place.extend(in_place.into_iter().map(|allocation| (allocation, deployment)));
             decision.waiting_allocations.extend(waiting_allocations);
@@ -192,6 +204,13 @@ impl Scheduler {
         decision.stops.extend(conditional_stops);
         decision.waits_for_own_instances = !decision.failed.is_empty() && !lacks_capacity;
     }
+}
+
+/// Whether a suitable node could hold an instance if it were empty. It may be down or draining.
+fn fits_on_empty_node(fleet: &Fleet, group: &TaskGroup, profile: &GroupProfile) -> bool {
+    let (wanted, empty) = (group_placement::footprint(group, profile), Usage::default());
+    let could_hold = |ord| profile.allows(fleet, ord, None) && wanted.fits(fleet, ord, &empty);
+    fleet.placeable().any(could_hold) || fleet.unplaceable().into_iter().any(could_hold)
 }
 
 /// Keeps the updates in place that the quota allows. They can add to the usage of a node pool, if the job's `node_pool` changes.

@@ -47,6 +47,7 @@ mod removed_groups;
 mod same_node;
 mod silent_nodes;
 mod staging;
+mod start_failures;
 mod steps;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "only tests and benchmarks use it")]

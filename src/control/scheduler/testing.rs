@@ -8,6 +8,7 @@ use pannier_model::allocation::DeploymentHealth;
 use pannier_model::network::Network;
 use pannier_model::plan::{DeploymentUpdate, Plan};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::start_failure::{FailedStarts, Work};
 use pannier_model::*;
 use pannier_util::clock::Timestamp;
 
@@ -71,6 +72,8 @@ pub struct FakeState {
     pub allocations: BTreeMap<AllocId, Arc<Allocation>>,
     pub evaluations: BTreeMap<EvalId, Arc<Evaluation>>,
     pub deployments: BTreeMap<DeploymentId, Arc<Deployment>>,
+    /// They count for the runs of all batches.
+    pub failed_starts: BTreeMap<NodeId, FailedStarts>,
 }
 
 impl FakeState {
@@ -341,6 +344,16 @@ impl StateView for FakeState {
 
     fn latest_deployment(&self, key: &JobKey) -> Option<Arc<Deployment>> {
         self.deployments.values().filter(|row| row.job.key == *key).max_by_key(|row| row.create_index).cloned()
+    }
+
+    fn work_of(&self, job: &Job, group: &Text) -> Option<Work> {
+        let item = job.batch_item()?;
+        let parent = JobKey::new(job.key.namespace.clone(), run::IMAGE_RUNS);
+        Some(Work { parent, template: 0, batch: Some((item.batch.clone(), item.attempt)), group: group.clone() })
+    }
+
+    fn failed_starts(&self, _work: &Work) -> BTreeMap<NodeId, FailedStarts> {
+        self.failed_starts.clone()
     }
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {

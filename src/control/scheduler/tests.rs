@@ -1,6 +1,7 @@
 //! Tests the scheduler as its callers use it: it gets a state and returns a plan, the plan is applied, and the scheduler runs again.
 
 mod absurd;
+mod batch_runs;
 mod cases;
 mod devices;
 mod events;

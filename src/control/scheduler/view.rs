@@ -1,5 +1,6 @@
 //! What the scheduler reads of the cluster state. The `state` crate implements it on a snapshot.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pannier_model::download::Download;
@@ -7,6 +8,7 @@ use pannier_model::fit::Usage;
 use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::start_failure::{FailedStarts, Work};
 use pannier_model::volume_access::NamedVolumes;
 use pannier_model::workflow::{StepStatus, StepWork};
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
@@ -69,6 +71,14 @@ pub trait StateView {
     /// Empty for a job without steps.
     fn steps(&self, _job: &Job) -> Vec<StepStatus> {
         Vec::new()
+    }
+    /// `None` for a job whose failed starts are not counted.
+    fn work_of(&self, _job: &Job, _group: &Text) -> Option<Work> {
+        None
+    }
+    /// The nodes on which the last start of the work has failed.
+    fn failed_starts(&self, _work: &Work) -> BTreeMap<NodeId, FailedStarts> {
+        BTreeMap::new()
     }
     /// The node to which a rebalancing moves this allocation, or which has downloaded for it during a drain.
     fn planned_node(&self, _alloc: AllocId) -> Option<NodeId> {

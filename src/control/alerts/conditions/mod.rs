@@ -15,6 +15,7 @@ mod restarts;
 mod routes;
 mod sites;
 mod standbys;
+mod start_failures;
 mod volume_copies;
 mod volumes;
 
@@ -71,6 +72,7 @@ impl Conditions {
         volume_copies::add(&mut found, state);
         standbys::add(&mut found, state, now);
         batches::add(&mut found, state);
+        start_failures::add(&mut found, state, now);
         jobs::add(&mut found, state, &displaced, now);
         projects::add(&mut found, state, now);
         memory::add(&mut found, state, observations, now);

@@ -9,6 +9,7 @@ mod projects;
 mod recipients;
 mod replacements;
 mod standbys;
+mod start_failures;
 
 use std::time::Duration;
 

@@ -31,6 +31,8 @@ pub enum UnmetRequirement {
     SameNode(Text),
     /// The node is suspect, or has only just returned.
     SteadyHeartbeats,
+    /// The node has failed to start the same work, and another one has not.
+    SuccessfulStarts,
     EndOfHold,
     /// The node's disk is nearly full, and other nodes may have room.
     FreeDisk,
@@ -58,6 +60,7 @@ impl fmt::Display for UnmetRequirement {
             Self::HostVolume(name) => write!(f, "host volume {name}"),
             Self::WritableVolume(name) => write!(f, "host volume {name} for writing"),
             Self::SteadyHeartbeats => f.write_str("steady heartbeats, to replace an instance that may still run"),
+            Self::SuccessfulStarts => f.write_str("successful starts: such runs have failed to start there"),
             Self::FreeDisk => f.write_str("a disk that is not nearly full"),
             Self::EndOfHold => f.write_str("the end of its hold, to get this version"),
             Self::Exhausted(dimension) => dimension.fmt(f),

@@ -77,6 +77,8 @@ pub struct GroupRequest<'a> {
     pub same_node: Option<&'a SameNode>,
     /// The nodes to avoid, if the group replaces instances of a silent node.
     pub unsteady: Option<&'a BTreeSet<NodeId>>,
+    /// The nodes to avoid, because they have failed to start the same work.
+    pub failing: Option<&'a BTreeSet<NodeId>>,
     /// Whether the nodes with a nearly full disk are left out. [`place_part`] sets it for its first attempt.
     pub needs_free_disk: bool,
     /// Set if holds keep this version from some nodes.
@@ -105,6 +107,9 @@ impl GroupRequest<'_> {
         if self.needs_free_disk && fleet.short_of_disk().contains(&ord) {
             return Some(UnmetRequirement::FreeDisk);
         }
+        if self.failing.is_some_and(|nodes| nodes.contains(&fleet.node(ord).id)) {
+            return Some(UnmetRequirement::SuccessfulStarts);
+        }
         let is_unsteady = self.unsteady.is_some_and(|nodes| nodes.contains(&fleet.node(ord).id));
         self.same_node.and_then(|rule| rule.unmet(fleet, ord)).or(is_unsteady.then_some(UnmetRequirement::SteadyHeartbeats))
     }
@@ -115,6 +120,7 @@ impl GroupRequest<'_> {
             || self.volumes.is_some()
             || self.same_node.is_some()
             || self.unsteady.is_some()
+            || self.failing.is_some()
             || self.needs_free_disk
             || self.allowed.is_some()
     }

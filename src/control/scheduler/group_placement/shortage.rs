@@ -252,6 +252,7 @@ impl Analysis<'_> {
             }
             UnmetRequirement::ClusterNetwork => format!("fix what `pannier network status` says about the nodes: {would_do}"),
             UnmetRequirement::Exhausted(Dimension::Port(port)) => format!("leave out `static = {port}`: the node then chooses a free port"),
+            UnmetRequirement::SuccessfulStarts => format!("remove the cause of the failed starts: {would_do}"),
             UnmetRequirement::UnreservedRoom => format!("a higher `priority` than the jobs ahead in the queue: {would_do}"),
             // `changes` suggests smaller amounts. No change of the job provides more ports or devices.
             UnmetRequirement::Exhausted(_) | UnmetRequirement::NoDynamicPort => return None,

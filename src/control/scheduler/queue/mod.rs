@@ -10,5 +10,5 @@ mod round;
 mod shape;
 
 pub use backlog::Backlog;
-pub(crate) use reservation::{Reservations, waiting_groups};
+pub(crate) use reservation::{Reservations, can_use_any_room, waiting_groups};
 pub use round::{RoundLimits, RoundOutcome};

@@ -47,6 +47,7 @@ enum Progress {
     Served,
     Stuck {
         lacks_quota: bool,
+        is_unplaceable: bool,
     },
 }
 
@@ -171,7 +172,14 @@ impl Round<'_> {
         self.jobs.insert(job.clone());
         match self.decide(&DueJob { key: job.clone(), primary: Arc::clone(evaluation), others: Vec::new() }) {
             Progress::Served => self.advance(id, evaluation),
-            Progress::Stuck { lacks_quota } => {
+            // The evaluation moves to another line, and those behind it have to follow.
+            Progress::Stuck { is_unplaceable, .. } if is_unplaceable != evaluation.is_unplaceable() => {
+                if let Some(line) = self.backlog.lines.get_mut(&id) {
+                    line.reason = Reason::Due;
+                }
+                self.advance(id, evaluation);
+            }
+            Progress::Stuck { lacks_quota, .. } => {
                 self.backlog.tried.insert(job.clone());
                 self.backlog.mark_checked(id, self.view.index());
                 if let Some(line) = self.backlog.lines.get_mut(&id) {
@@ -248,7 +256,10 @@ impl Round<'_> {
             self.scheduler.reservations.note_served(&due.key);
             Progress::Served
         } else {
-            Progress::Stuck { lacks_quota: decision.failed.values().any(|metrics| metrics.quota.is_some()) }
+            Progress::Stuck {
+                lacks_quota: decision.failed.values().any(|metrics| metrics.quota.is_some()),
+                is_unplaceable: decision.failed.values().any(|metrics| metrics.is_unplaceable()),
+            }
         };
 
         let first_ordinal = self.outcome.plans.last().map_or(0, |(_, last)| last.first_ordinal + last.instances());

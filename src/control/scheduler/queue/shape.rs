@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use crate::StateView;
 use crate::feasibility::Signature;
+use crate::start_failures::has_failed_start;
 use pannier_model::network::PortRange;
+use pannier_model::start_failure::Work;
 use pannier_model::{Evaluation, Job, JobType, NumaAffinity, ResourceRequest, TaskGroup, Text, neighbours};
 
 /// Everything that decides whether the next instance of a batch job gets a place.
@@ -14,6 +16,8 @@ pub struct Shape {
     /// Set for a job with volumes, because access to them depends on the job or its parent.
     owner: Option<Text>,
     groups: Vec<GroupShape>,
+    /// As the evaluation says. A line then has only evaluations that are right, or only outdated ones.
+    is_unplaceable: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -27,6 +31,9 @@ struct GroupShape {
     cores: Vec<(u16, NumaAffinity, Vec<Text>)>,
     /// The access mode, and whether the volume is made on demand.
     volumes: Vec<(Text, bool)>,
+    /// These two decide which nodes are avoided after failed starts.
+    work: Option<Work>,
+    has_failed_start: bool,
 }
 
 impl Shape {
@@ -49,13 +56,14 @@ impl Shape {
         Some(Self {
             priority: job.priority,
             owner: has_volumes.then(|| job.parent_id.as_ref().unwrap_or(&job.key.id).clone()),
-            groups: groups.into_iter().map(|group| GroupShape::of(&job, group)).collect(),
+            groups: groups.into_iter().map(|group| GroupShape::of(view, &job, group)).collect(),
+            is_unplaceable: evaluation.is_unplaceable(),
         })
     }
 }
 
 impl GroupShape {
-    fn of(job: &Job, group: &TaskGroup) -> Self {
+    fn of(view: &dyn StateView, job: &Job, group: &TaskGroup) -> Self {
         let resources = group.tasks.iter().map(|task| &task.resources);
         Self {
             signature: Signature::of(job, group, group.needs_cluster_address() || job.spreads_aliases()),
@@ -64,6 +72,8 @@ impl GroupShape {
             ports: group.ports().map(|port| (port.declared(), port.ignore_collision)).collect(),
             cores: resources.map(|asked| (asked.cores, asked.numa.affinity, asked.numa.devices.clone())).collect(),
             volumes: group.volumes.values().map(|volume| (volume.access_mode.clone(), volume.create)).collect(),
+            work: view.work_of(job, &group.name),
+            has_failed_start: has_failed_start(view, job, group),
         }
     }
 }

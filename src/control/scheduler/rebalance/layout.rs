@@ -221,6 +221,7 @@ impl<'a> Layout<'a> {
             volumes: None,
             same_node: None,
             unsteady: None,
+            failing: None,
             needs_free_disk: false,
             allowed: None,
             neighbours,

@@ -33,6 +33,9 @@ pub enum AllocationState {
 
 /// The state of a service or batch allocation of a group that the job still has.
 pub fn of(context: &Context<'_>, group: &TaskGroup, allocation: &Allocation, comparison: &mut Comparison<'_>) -> AllocationState {
+    if context.repeated_starts.contains(&allocation.id) {
+        return AllocationState::Failed(RescheduleDecision::Now);
+    }
     let node = context.node(allocation.node_id);
     if allocation.is_server_terminal() {
         let vanished = !allocation.is_client_terminal() && is_down(node.as_deref());

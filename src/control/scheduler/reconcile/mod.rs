@@ -49,6 +49,8 @@ pub struct Context<'a> {
     pub displaced: &'a BTreeSet<AllocId>,
     /// Allocations that have to move, and whose turn has not come.
     pub staying: &'a BTreeSet<AllocId>,
+    /// See [`crate::Scheduler::repeated_starts`].
+    pub repeated_starts: &'a BTreeSet<AllocId>,
     /// No instance may stop for the newest specification, and no migration may start.
     pub awaits_downloads: bool,
     pub versions: &'a Versions<'a>,

@@ -130,6 +130,15 @@ impl Replacements<'_, '_> {
             left = left.saturating_sub(1);
             changes.counts.place += u32::from(!self.canary);
             changes.counts.reschedule_now += 1;
+            if self.context.repeated_starts.contains(&allocation.id) {
+                // It is stopped before its successor has a place, so that the run does not count as failed while it waits.
+                if !allocation.is_server_terminal() {
+                    changes.stops.push(allocation_state::stop(&allocation, StopReason::Rescheduled));
+                }
+                let index = names.take_or_next(allocation.index, self.group.count);
+                changes.places.push(self.successor(allocation, index));
+                continue;
+            }
             let spec = self.spec_for(&allocation);
             changes.places.push(Instance { spec, ..self.rescheduled(&allocation, names) });
         }

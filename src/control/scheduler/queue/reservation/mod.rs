@@ -48,6 +48,8 @@ pub struct Reservations {
     holders: BTreeSet<JobKey>,
     /// Read on demand, and kept until it expires or the node changes.
     occupancy: BTreeMap<NodeOrd, Occupancy>,
+    /// When the first [`Restriction::FailedStarts`] of this round changes.
+    end_of_pause: Option<Timestamp>,
 }
 
 #[derive(Debug)]
@@ -96,7 +98,7 @@ struct Occupancy {
     expires_at: Option<Timestamp>,
 }
 
-/// A reservation that keeps a group from free room or free quota.
+/// What keeps a group from free room or free quota, and may end without a change of that room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restriction {
     Node {
@@ -111,6 +113,8 @@ pub enum Restriction {
         /// The number of waiting groups that have to respect it.
         groups: usize,
     },
+    /// See [`Scheduler::avoided_nodes`].
+    FailedStarts(BTreeSet<NodeId>),
 }
 
 impl End {
@@ -143,10 +147,10 @@ impl Reservations {
         self.occupancy.remove(&ord);
     }
 
-    /// When a reservation of this round may end without a change of the state.
+    /// When a restriction of this round may end without a change of the state.
     pub fn next_expiry(&self) -> Option<Timestamp> {
         let on_nodes = self.current.iter().filter_map(|reservation| self.occupancy.get(&reservation.opening.ord)?.expires_at);
-        on_nodes.chain(self.quotas.iter().filter_map(|reservation| reservation.expires_at)).min()
+        on_nodes.chain(self.quotas.iter().filter_map(|reservation| reservation.expires_at)).chain(self.end_of_pause).min()
     }
 
     pub fn end_round(&mut self) {
@@ -155,6 +159,12 @@ impl Reservations {
         self.quotas.clear();
         self.planned.clear();
         self.plans_read = 0;
+        self.end_of_pause = None;
+    }
+
+    /// Whether the instance fits on the node when all work there has ended that is meant to end.
+    pub fn will_have_room(&mut self, view: &dyn StateView, fleet: &Fleet, ord: NodeOrd, wanted: &Footprint, now: Timestamp) -> bool {
+        wanted.fits(fleet, ord, &self.occupancy_of(view, fleet, ord, now).lasting)
     }
 
     fn occupancy_of(&mut self, view: &dyn StateView, fleet: &Fleet, ord: NodeOrd, now: Timestamp) -> &Occupancy {
@@ -298,10 +308,12 @@ impl Scheduler {
         if !self.has_quota_for_one(view, job, group, &held) {
             return None;
         }
+        let avoided = self.avoided_nodes(view, job, group, now).nodes;
         let fleet = &self.fleet;
         let wanted = footprint(group, &profile);
+        let is_suitable = |ord: NodeOrd| profile.allows(fleet, ord, None) && !avoided.contains(&fleet.node(ord).id);
         let mut openings = Vec::new();
-        for ord in fleet.placeable().filter(|ord| profile.allows(fleet, *ord, None) && wanted.has_ports(fleet, *ord)) {
+        for ord in fleet.placeable().filter(|ord| is_suitable(*ord) && wanted.has_ports(fleet, *ord)) {
             let lacks_something_else = !is_deferred && wanted.fits(fleet, ord, fleet.usage(ord));
             if !lacks_something_else {
                 let planned = self.reservations.planned.get(&ord).cloned().unwrap_or_default();
@@ -313,11 +325,16 @@ impl Scheduler {
         Some(Reservation { job: job.key.clone(), footprint: wanted, opening })
     }
 
-    /// The reservations that keep waiting instances of the job from free room. Their jobs keep their turn from now on.
+    /// What keeps waiting instances of the job from free room. The jobs that hold it keep their turn from now on.
     pub(super) fn restrictions(&mut self, view: &dyn StateView, key: &JobKey, queued: &Queued, now: Timestamp) -> Vec<Restriction> {
         let Some(job) = view.job(key).filter(|job| job.job_type == JobType::Batch) else { return Vec::new() };
         let mut restrictions = self.quota_restrictions(view, &job, queued, now);
         for group in waiting_groups(&job, queued) {
+            let avoided = self.avoided_nodes(view, &job, group, now);
+            self.reservations.end_of_pause = self.reservations.end_of_pause.into_iter().chain(avoided.until).min();
+            if !avoided.nodes.is_empty() {
+                restrictions.push(Restriction::FailedStarts(avoided.nodes));
+            }
             let profile = self.profile(view, &job, group);
             let fleet = &self.fleet;
             for reservation in self.reservations.current.iter().filter(|reservation| reservation.binds(fleet, &job, &profile)) {
@@ -345,7 +362,7 @@ pub fn waiting_groups<'a>(job: &'a Job, queued: &'a Queued) -> impl Iterator<Ite
 }
 
 /// Whether room on any suitable node is enough to start an instance.
-fn can_use_any_room(view: &dyn StateView, job: &Job, group: &TaskGroup) -> bool {
+pub fn can_use_any_room(view: &dyn StateView, job: &Job, group: &TaskGroup) -> bool {
     let has_distinct_property = distinct_properties(job, group).next().is_some();
     let depends_on_instances = is_placed_together(job)
         || distinct_hosts(job, group).is_some()
