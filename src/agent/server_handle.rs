@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
 use super::driver_check;
-use pannier_api::handles::{Peer, PendingResult, ServerHandle, ServerStatus};
+use pannier_api::handles::{Peer, PendingResult, ResultError, RunOutput, ServerHandle, ServerStatus};
 use pannier_history::{Collected, Query};
 use pannier_model::auth_method::AuthMethod;
 use pannier_model::boot::RefusedClone;
@@ -30,7 +30,7 @@ use pannier_releases::{Deployed, Writes};
 use pannier_runtime::drivers::DriverRegistry;
 use pannier_scheduler::{DryRun, Explanation, Survey};
 use pannier_server::image_placement::ImagePlacement;
-use pannier_server::{Server, View};
+use pannier_server::{Server, View, results};
 use pannier_state::image_holders::ImageHolders;
 use pannier_state::requests::{Operation, ServerError};
 use pannier_state::{State, Store};
@@ -162,6 +162,22 @@ impl ServerHandle for LocalServer {
         self.server.find_run(key).boxed()
     }
 
+    fn find_runs<'a>(&'a self, keys: &'a [JobKey]) -> BoxFuture<'a, Vec<Result<Option<RunRecord>, ServerError>>> {
+        self.server.find_runs(keys).boxed()
+    }
+
+    fn read_outputs<'a>(&'a self, records: &'a [RunRecord]) -> BoxFuture<'a, Vec<Result<RunOutput, ResultError>>> {
+        async move {
+            let outputs = self.server.read_outputs(records).await;
+            outputs.into_iter().map(|output| output.map(run_output).map_err(result_error)).collect()
+        }
+        .boxed()
+    }
+
+    fn read_result_files<'a>(&'a self, record: &'a RunRecord) -> BoxFuture<'a, Result<Option<Bytes>, ResultError>> {
+        async move { self.server.read_result_files(record).await.map_err(result_error) }.boxed()
+    }
+
     fn list_runs(&self, query: RunQuery) -> PendingResult<'_, RunPage> {
         self.server.list_runs(query).boxed()
     }
@@ -244,5 +260,16 @@ impl ServerHandle for LocalServer {
 
     fn variable_items(&self, state: &State, variable: &Variable) -> Result<Items, ServerError> {
         self.server.open_items(state, variable)
+    }
+}
+
+fn run_output(output: results::RunOutput) -> RunOutput {
+    RunOutput { stdout: output.stdout, stderr: output.stderr, is_stdout_cut: output.is_stdout_cut, is_stderr_cut: output.is_stderr_cut }
+}
+
+fn result_error(error: results::ResultError) -> ResultError {
+    match error {
+        results::ResultError::OnlyInLogs => ResultError::OnlyInLogs,
+        other => ResultError::Unavailable(other.to_string()),
     }
 }

@@ -1,14 +1,15 @@
 //! Finds records of runs. In one state, each record is in one place: with its job, in its batch if it has no job, among the unarchived
 //! ones, or in a segment.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::State;
 use crate::runs::{JoblessEnd, JoblessRun};
-use pannier_model::JobKey;
 use pannier_model::run::{IMAGE_RUN_PREFIX, RunRecord, RunStatus};
-use pannier_model::run_archive::{RunCursor, RunPage, RunQuery};
+use pannier_model::run_archive::{RunCursor, RunOrder, RunPage, RunQuery, RunSortKey};
+use pannier_model::{Job, JobKey, Text};
 
 /// Limits the cost of a page when few jobs match.
 const MAX_EXAMINED_JOBS: usize = 100_000;
@@ -18,14 +19,48 @@ pub struct RunSearch {
     query: RunQuery,
     /// Runs that began before this index belong to a deleted namespace of the same name.
     first_index: u64,
-    found: BTreeMap<RunCursor, RunRecord>,
+    found: BTreeMap<RunSortKey, RunRecord>,
     /// The start of the next page. All of `found` is before it.
-    next: Option<RunCursor>,
+    next: Option<RunSortKey>,
+}
+
+/// A run whose record has not been made yet.
+enum Source<'a> {
+    Job(&'a Job),
+    Jobless(&'a JobKey, &'a JoblessRun, Option<&'a JoblessEnd>),
+}
+
+/// The `start_index` and the id of a run.
+type Age<'a> = (u64, &'a str);
+
+/// Selects the newest runs from the cursor on, in linear time.
+struct Newest<'a> {
+    count: usize,
+    cursor: Option<Age<'a>>,
+    runs: Vec<(Age<'a>, Source<'a>)>,
+}
+
+impl<'a> Newest<'a> {
+    fn push(&mut self, age: Age<'a>, source: Source<'a>) {
+        if self.cursor.is_none_or(|cursor| age <= cursor) {
+            self.runs.push((age, source));
+        }
+        if self.runs.len() / 4 >= self.count {
+            self.drop_oldest();
+        }
+    }
+
+    fn drop_oldest(&mut self) {
+        if self.runs.len() > self.count {
+            self.runs.select_nth_unstable_by_key(self.count, |(age, _)| Reverse(*age));
+            self.runs.truncate(self.count);
+        }
+    }
 }
 
 impl RunSearch {
     /// Whether a record at this position belongs to a later page.
-    pub fn ends_before(&self, position: &RunCursor) -> bool {
+    pub fn ends_before(&self, position: &RunSortKey) -> bool {
         self.next.as_ref().is_some_and(|next| next <= position)
     }
 
@@ -37,7 +72,7 @@ impl RunSearch {
     }
 
     fn add(&mut self, record: &RunRecord) {
-        let position = RunCursor::of(record);
+        let position = self.query.order.key(RunCursor::of(record));
         if self.ends_before(&position) || !self.query.matches(record) {
             return;
         }
@@ -48,13 +83,13 @@ impl RunSearch {
     }
 
     /// Leaves the records from this position on to a later page.
-    fn end_at(&mut self, position: RunCursor) {
+    fn end_at(&mut self, position: RunSortKey) {
         self.found.retain(|found, _| *found < position);
         self.next = Some(position);
     }
 
     pub fn into_page(self) -> RunPage {
-        RunPage { records: self.found.into_values().collect(), next: self.next, unreadable: 0 }
+        RunPage { records: self.found.into_values().collect(), next: self.next.map(RunCursor::from), unreadable: 0 }
     }
 }
 
@@ -72,10 +107,24 @@ impl State {
     pub fn search_runs(&self, query: &RunQuery) -> RunSearch {
         let first_index = self.namespace_start_index(&query.namespace);
         let mut search = RunSearch { query: query.clone(), first_index, found: BTreeMap::new(), next: None };
+        match query.order {
+            RunOrder::ById => self.search_by_id(&mut search, query),
+            RunOrder::NewestFirst => self.search_newest(&mut search, query),
+        }
+        search
+    }
+
+    /// The ids of all runs that match begin with this.
+    fn common_prefix<'a>(&'a self, query: &'a RunQuery) -> &'a str {
         // The id of a child begins with that of its parent.
         let batch = query.batch.as_ref().and_then(|id| self.batch(&query.namespace, id));
         let of_batch = batch.map(|batch| if batch.is_of_images { IMAGE_RUN_PREFIX } else { &*batch.parent.id });
-        let prefix = query.job.as_deref().or(of_batch).unwrap_or_default();
+        let of_origin = query.job.as_deref().or(of_batch).unwrap_or_default();
+        if query.prefix.len() > of_origin.len() { &query.prefix } else { of_origin }
+    }
+
+    fn search_by_id(&self, search: &mut RunSearch, query: &RunQuery) {
+        let prefix = self.common_prefix(query);
         let first_id = query.cursor.as_ref().map_or(prefix, |cursor| Ord::max(prefix, &*cursor.id));
         let first = JobKey::new(query.namespace.clone(), first_id);
         let is_in_range = |key: &JobKey| key.namespace == query.namespace && key.id.starts_with(prefix);
@@ -83,12 +132,12 @@ impl State {
         let jobs = self.jobs_by_key((Bound::Included(first.clone()), Bound::Unbounded)).take_while(|job| is_in_range(&job.key));
         for (examined, job) in jobs.enumerate() {
             if examined == MAX_EXAMINED_JOBS {
-                search.next = Some(RunCursor { id: job.key.id.clone(), start_index: 0 });
+                search.next = Some(start_of(&job.key.id));
                 break;
             }
-            let is_wanted = query.matches_origin(&job.key, job.parent_id.as_ref(), job.run.as_deref())
-                && query.status.is_none_or(|status| self.run_status(job) == Some(status));
-            if is_wanted && let Some(record) = self.run_record(job) {
+            if self.job_matches(query, job)
+                && let Some(record) = self.run_record(job)
+            {
                 search.add(&record);
             }
             if search.next.is_some() {
@@ -98,19 +147,64 @@ impl State {
         let jobless = &self.runs.jobless;
         if query.status.is_none_or(|status| status == RunStatus::Queued) {
             let waiting = jobless.waiting.range(first.clone()..).take_while(|(key, _)| is_in_range(key));
-            self.search_jobless(&mut search, waiting.map(|(key, run)| (key, &**run, None)));
+            self.search_jobless(search, waiting.map(|(key, run)| (key, &**run, None)));
         }
         if query.status.is_none_or(|status| matches!(status, RunStatus::Cancelled | RunStatus::Failed)) {
             let ended = jobless.ended.range(first.clone()..).take_while(|(key, _)| is_in_range(key));
-            self.search_jobless(&mut search, ended.map(|(key, (run, end))| (key, &**run, Some(&**end))));
+            self.search_jobless(search, ended.map(|(key, (run, end))| (key, &**run, Some(&**end))));
         }
         for record in self.unarchived_runs_from(&first).take_while(|record| is_in_range(&record.key)) {
-            if search.next.as_ref().is_some_and(|next| next.id < record.key.id) {
+            if search.ends_before(&start_of(&record.key.id)) {
                 break;
             }
             search.offer(record);
         }
-        search
+    }
+
+    /// No table has this order, and an index would take memory for each waiting run. So this compares all runs, and makes only the
+    /// records of the page.
+    fn search_newest(&self, search: &mut RunSearch, query: &RunQuery) {
+        let prefix = self.common_prefix(query);
+        let first = JobKey::new(query.namespace.clone(), prefix);
+        let is_in_range = |key: &JobKey| key.namespace == query.namespace && key.id.starts_with(prefix);
+        let cursor = query.cursor.as_ref().map(|cursor| (cursor.start_index, &*cursor.id));
+        // The run after the page is the start of the next one.
+        let mut newest = Newest { count: query.limit.max(1).saturating_add(1), cursor, runs: Vec::new() };
+
+        let jobs = self.jobs_by_key((Bound::Included(first.clone()), Bound::Unbounded)).take_while(|job| is_in_range(&job.key));
+        for job in jobs.filter(|job| self.job_matches(query, job)) {
+            let has_one_version = job.job_modify_index == job.create_index;
+            let start_index = if has_one_version { job.create_index } else { self.run_start_index(job) };
+            newest.push((start_index, &*job.key.id), Source::Job(job));
+        }
+        let jobless = &self.runs.jobless;
+        let waiting = jobless.waiting.range(first.clone()..).map(|(key, run)| (key, &**run, None));
+        let ended = jobless.ended.range(first.clone()..).map(|(key, (run, end))| (key, &**run, Some(&**end)));
+        let without_job = waiting.take_while(|(key, ..)| is_in_range(key)).chain(ended.take_while(|(key, ..)| is_in_range(key)));
+        for (key, run, end) in without_job {
+            if run.origin.index >= search.first_index && self.may_match(query, key, run, end) {
+                newest.push((run.origin.index, &*key.id), Source::Jobless(key, run, end));
+            }
+        }
+        newest.drop_oldest();
+        for (_, source) in newest.runs {
+            let record = match source {
+                Source::Job(job) => self.run_record(job),
+                Source::Jobless(key, run, end) => self.runs.jobless_record(key, run, end),
+            };
+            if let Some(record) = record {
+                search.add(&record);
+            }
+        }
+        for record in self.unarchived_runs_from(&first).take_while(|record| is_in_range(&record.key)) {
+            search.offer(record);
+        }
+    }
+
+    fn job_matches(&self, query: &RunQuery, job: &Job) -> bool {
+        job.is_run()
+            && query.matches_origin(&job.key, job.parent_id.as_ref(), job.run.as_deref())
+            && query.status.is_none_or(|status| self.run_status(job) == Some(status))
     }
 
     /// `runs` are in the order of their keys.
@@ -120,7 +214,7 @@ impl State {
             return;
         }
         for (examined, (key, run, end)) in runs.enumerate() {
-            let position = RunCursor { id: key.id.clone(), start_index: 0 };
+            let position = start_of(&key.id);
             if search.ends_before(&position) {
                 return;
             }
@@ -139,8 +233,14 @@ impl State {
     /// The part of [`RunQuery::matches`] that needs no record.
     fn may_match(&self, query: &RunQuery, key: &JobKey, run: &JoblessRun, end: Option<&JoblessEnd>) -> bool {
         let parent = || self.runs.batches.get(&run.batch_key(key)).map(|stored| &stored.batch.parent.id);
-        query.batch.as_ref().is_none_or(|batch| *batch == run.origin.batch)
+        key.id.starts_with(&*query.prefix)
+            && query.batch.as_ref().is_none_or(|batch| *batch == run.origin.batch)
             && query.status.is_none_or(|status| status == end.map_or(RunStatus::Queued, JoblessEnd::status))
             && query.job.as_ref().is_none_or(|job| *job == key.id || Some(job) == parent())
     }
+}
+
+/// In [`RunOrder::ById`], the position before all runs with this id.
+fn start_of(id: &Text) -> RunSortKey {
+    RunOrder::ById.key(RunCursor { id: id.clone(), start_index: 0 })
 }

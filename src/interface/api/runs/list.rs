@@ -10,7 +10,7 @@ use crate::router::add_warning;
 use crate::{ApiError, VisibleState};
 use pannier_auth::{Capability, Resource};
 use pannier_model::run::{RunRecord, RunStatus};
-use pannier_model::run_archive::{RunCursor, RunQuery};
+use pannier_model::run_archive::{RunCursor, RunOrder, RunQuery};
 use pannier_model::{JobKey, Text};
 use pannier_wire::types::run::Run;
 use pannier_wire::types::status;
@@ -30,22 +30,23 @@ pub async fn list(call: Call) -> HandlerResult {
     let may_read = |key: &JobKey| state.allows(Capability::ReadJob, Resource::Job(key));
     let mut records = Vec::new();
     let mut unreadable = 0;
+    let limit = query.limit;
     // A token contains the ID of a run, so a page ends only at a run that the caller may read.
     let next = loop {
-        let mut page = call.api.server.list_runs(query.clone()).await?;
-        page.records.retain(|record| record.key.id.starts_with(&list.prefix));
-        page.next = page.next.filter(|next| next.id.starts_with(&list.prefix));
+        let page = call.api.server.list_runs(query.clone()).await?;
         unreadable = page.unreadable.max(unreadable);
         records.extend(page.records.into_iter().filter(|record| may_read(&record.key)));
-        if let Some(record) = records.get(query.limit) {
+        if let Some(record) = records.get(limit) {
             break Some(RunCursor::of(record));
         }
         if page.next.as_ref().is_none_or(|next| may_read(&JobKey::new(query.namespace.clone(), next.id.clone()))) {
             break page.next;
         }
+        // The caller may read few of the runs, and small pages would take many searches to skip the others.
+        query.limit = PAGE_ROWS;
         query.cursor = page.next;
     };
-    records.truncate(query.limit);
+    records.truncate(limit);
 
     let next_token = next.map(|cursor| cursor.to_string());
     let view = View { index: state.index().max(1), state };
@@ -107,19 +108,19 @@ pub(crate) fn warn_of_unreadable(response: &mut Response, count: u64) {
 
 /// Without the batch, whose ID may be shortened.
 fn query_of(call: &Call, list: &ListQuery) -> Result<RunQuery, ApiError> {
-    if call.query.get("sort").is_some() || list.reverse {
-        return Err(ApiError::bad_request("runs cannot be sorted: they are listed by ID"));
+    if call.query.get("sort").is_some() {
+        return Err(ApiError::bad_request("runs cannot be sorted: they are listed by ID, or newest first with reverse=true"));
     }
     let cursor = |token: &str| token.parse::<RunCursor>().map_err(|_| ApiError::bad_request(format!("invalid next_token {token:?}")));
-    let of_token = list.next_token.as_deref().map(cursor).transpose()?;
-    let of_prefix = call.query.get("prefix").map(|prefix| RunCursor { id: prefix.into(), start_index: 0 });
     Ok(RunQuery {
         namespace: call.one_namespace()?,
         job: call.query.get("job").map(Text::from),
         batch: None,
         status: call.query.get("status").map(parse_status).transpose()?,
-        cursor: of_token.max(of_prefix),
+        cursor: list.next_token.as_deref().map(cursor).transpose()?,
         limit: if list.filter.is_some() { PAGE_ROWS } else { page_size(list) },
+        prefix: list.prefix.as_str().into(),
+        order: if list.reverse { RunOrder::NewestFirst } else { RunOrder::ById },
     })
 }
 

@@ -1,16 +1,18 @@
-//! Fetches the output and the result files of a run from its node. The requests are the server's own, so the caller must have checked the
+//! Fetches the logs and the result files of a run from its node. The requests are the server's own, so the caller must have checked the
 //! permissions.
 
+use std::collections::VecDeque;
 use std::sync::Weak;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join;
 
 use crate::call::{Call, HandlerResult};
+use crate::handles::RunOutput;
 use crate::logs::archived_output::{self, Output};
 use crate::{ApiError, framing};
 use pannier_logs::Stream;
@@ -26,15 +28,25 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The size limit of a node's error message.
 const MAX_MESSAGE: usize = 4096;
 
-/// A tar archive without entries has only its end.
-const EMPTY_TAR: &[u8] = &[0; 1024];
+/// A log as its node sends it. Unlike plain bytes, frames tell where in the log they are, and that the node is still there.
+pub(super) struct LogFrames {
+    pieces: BodyDataStream,
+    unparsed: Vec<u8>,
+    parsed: VecDeque<StreamFrame>,
+}
 
-#[derive(Debug, Default)]
-pub(super) struct RunOutput {
-    pub stdout: Vec<u8>,
-    pub stderr: Vec<u8>,
-    pub is_stdout_cut: bool,
-    pub is_stderr_cut: bool,
+#[derive(Debug, thiserror::Error)]
+#[error("the node has stopped sending the output of the run; send the request again")]
+pub(super) struct BrokenLog;
+
+/// The part of a log to read.
+#[derive(Clone, Copy)]
+pub(super) enum LogPart {
+    /// What has been written so far.
+    Written,
+    /// Everything until the task ends.
+    Followed,
+    LastByte,
 }
 
 /// What a task's own files still have of a stream.
@@ -45,9 +57,53 @@ struct FileOutput {
     lacks_start: bool,
 }
 
-/// The first `max_bytes` of each stream of the task that stands for the run.
-pub(super) async fn output(call: &Call, record: &RunRecord, max_bytes: usize) -> Result<RunOutput, ApiError> {
-    let Some(task) = record.tasks.first().filter(|task| task.started_at.is_some()) else { return Ok(RunOutput::default()) };
+impl LogFrames {
+    /// `None` if the node does not answer, or no longer has the task's own files.
+    pub async fn open(call: &Call, task: &RunTask, stream: Stream, part: LogPart) -> Option<Self> {
+        let RunTask { allocation, node, .. } = task;
+        let name = percent::encode(&task.task);
+        let part = match part {
+            LogPart::Written => "",
+            LogPart::Followed => "&follow=true",
+            LogPart::LastByte => "&origin=end&offset=1",
+        };
+        let target = format!("/v1/client/fs/logs/{allocation}?node_id={node}&task={name}&type={}{part}", stream.name());
+        let response = ask(call, *node, target).await.filter(|response| response.status() == StatusCode::OK)?;
+        Some(Self::of(response.into_body()))
+    }
+
+    fn of(body: Body) -> Self {
+        Self { pieces: body.into_data_stream(), unparsed: Vec::new(), parsed: VecDeque::new() }
+    }
+
+    /// The next frame that has data.
+    pub async fn next_frame(&mut self) -> Result<Option<StreamFrame>, BrokenLog> {
+        while self.parsed.is_empty() {
+            let Some(piece) = tokio::time::timeout(TIMEOUT, self.pieces.next()).await.map_err(|_| BrokenLog)? else {
+                return if self.unparsed.is_empty() { Ok(None) } else { Err(BrokenLog) };
+            };
+            self.unparsed.extend_from_slice(&piece.map_err(|_| BrokenLog)?);
+            let frames = take_frames(&mut self.unparsed).map_err(|_| BrokenLog)?;
+            self.parsed.extend(frames.into_iter().filter(|frame| !frame.data.is_empty()));
+        }
+        Ok(self.parsed.pop_front())
+    }
+}
+
+impl From<BrokenLog> for ApiError {
+    fn from(error: BrokenLog) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    }
+}
+
+/// The task that stands for the run, if it has started.
+pub(super) fn started_task(record: &RunRecord) -> Option<&RunTask> {
+    record.tasks.first().filter(|task| task.started_at.is_some())
+}
+
+/// The first `max_bytes` of each stream of the task that stands for the run, for a run whose result is not kept by key.
+pub(super) async fn output_from_logs(call: &Call, record: &RunRecord, max_bytes: usize) -> Result<RunOutput, ApiError> {
+    let Some(task) = started_task(record) else { return Ok(RunOutput::default()) };
     let read = |stream| async move {
         let archived = Box::pin(archived_output::read(call, record, task, stream, max_bytes));
         match read_log_files(call, task, stream, max_bytes).await {
@@ -65,29 +121,18 @@ pub(super) async fn output(call: &Call, record: &RunRecord, max_bytes: usize) ->
 
 /// Reads the task's own files, which costs far less than a search. After any failure, the archive is asked, and explains it.
 async fn read_log_files(call: &Call, task: &RunTask, stream: Stream, max_bytes: usize) -> Option<FileOutput> {
-    let RunTask { allocation, node, .. } = task;
-    let name = percent::encode(&task.task);
-    let target = format!("/v1/client/fs/logs/{allocation}?node_id={node}&task={name}&type={}", stream.name());
-    let response = ask(call, *node, target).await.filter(|response| response.status() == StatusCode::OK)?;
-    read_frames(response.into_body(), max_bytes).await
+    read_frames(LogFrames::open(call, task, stream, LogPart::Written).await?, max_bytes).await
 }
 
-/// Unlike plain bytes, frames tell where in the log they are. `None` if the body breaks off.
-async fn read_frames(body: Body, max_bytes: usize) -> Option<FileOutput> {
-    let mut pieces = body.into_data_stream();
-    let mut unparsed: Vec<u8> = Vec::new();
+/// `None` if the body breaks off.
+async fn read_frames(mut frames: LogFrames, max_bytes: usize) -> Option<FileOutput> {
     let mut found = FileOutput::default();
     while !found.output.is_cut {
-        let Some(piece) = tokio::time::timeout(TIMEOUT, pieces.next()).await.ok()? else {
-            return unparsed.is_empty().then_some(found);
-        };
-        unparsed.extend_from_slice(&piece.ok()?);
-        for frame in take_frames(&mut unparsed).ok()? {
-            if found.output.bytes.is_empty() && !frame.data.is_empty() {
-                found.lacks_start = !frame.file.ends_with(".0") || frame.offset != frame.data.len() as u64;
-            }
-            found.output.push(&frame.data, max_bytes);
+        let Some(frame) = frames.next_frame().await.ok()? else { break };
+        if found.output.bytes.is_empty() {
+            found.lacks_start = !frame.file.ends_with(".0") || frame.offset != frame.data.len() as u64;
         }
+        found.output.push(&frame.data, max_bytes);
     }
     Some(found)
 }
@@ -108,27 +153,12 @@ fn take_frames(bytes: &mut Vec<u8>) -> serde_json::Result<Vec<StreamFrame>> {
     Ok(frames)
 }
 
-/// A task of the allocation whose result is meant. `None` if no task of it has started.
-fn task_with_result<'a>(tasks: &'a [RunTask], allocation: Option<&str>) -> Result<Option<&'a RunTask>, ApiError> {
-    let is_meant = |task: &&RunTask| allocation.is_none_or(|id| id.eq_ignore_ascii_case(&task.allocation.to_string()));
-    let meant: Vec<&RunTask> = tasks.iter().filter(is_meant).collect();
-    if allocation.is_some() && meant.is_empty() {
-        return Err(ApiError::not_found("the record of the run has no such allocation"));
-    }
-    if meant.windows(2).any(|pair| pair[0].allocation != pair[1].allocation) {
-        return Err(ApiError::bad_request("the run has several allocations: set `allocation` to an `AllocID` of its `Tasks`"));
-    }
-    Ok(meant.into_iter().find(|task| task.started_at.is_some()))
-}
-
-/// The result directory of the run's only allocation, or of the one in the parameter `allocation`.
+/// The result directory of the task's allocation.
 ///
 /// # Errors
 /// 410 if the node no longer has it, 501 if the node runs an older release, and 503 if it does not answer.
-pub(super) async fn result_tar(call: &Call, record: &RunRecord) -> HandlerResult {
-    let Some(RunTask { allocation, node, .. }) = task_with_result(&record.tasks, call.query.get("allocation"))? else {
-        return Ok(framing::tar(Body::from(EMPTY_TAR)));
-    };
+pub(super) async fn result_tar(call: &Call, task: &RunTask) -> HandlerResult {
+    let RunTask { allocation, node, .. } = task;
     let failure = |status: StatusCode, problem: &str| ApiError::new(status, format!("the run's node {} {problem}", node.short()));
     let no_answer = || failure(StatusCode::SERVICE_UNAVAILABLE, "does not answer, and only it has the result files");
     let response = ask(call, *node, format!("/v1/client/fs/result/{allocation}?node_id={node}")).await.ok_or_else(no_answer)?;
@@ -166,10 +196,10 @@ mod tests {
             let frame = StreamFrame { file: file.to_owned(), offset, data: b"42".to_vec(), ..StreamFrame::default() };
             let text = format!("{{}}{}", serde_json::to_string(&frame).unwrap());
             let pieces: Vec<std::io::Result<Vec<u8>>> = text.as_bytes().chunks(5).map(|piece| Ok(piece.to_vec())).collect();
-            let found = read_frames(Body::from_stream(futures_util::stream::iter(pieces)), 100).await.unwrap();
+            let found = read_frames(LogFrames::of(Body::from_stream(futures_util::stream::iter(pieces))), 100).await.unwrap();
             assert_eq!(found.output.bytes, b"42");
             assert_eq!(found.lacks_start, lacks_start, "{file} at {offset}");
         }
-        assert!(read_frames(Body::from(r#"{"Data":"ND"#), 100).await.is_none());
+        assert!(read_frames(LogFrames::of(Body::from(r#"{"Data":"ND"#)), 100).await.is_none());
     }
 }

@@ -2,17 +2,13 @@
 
 use axum::http::StatusCode;
 
-use super::{node, wait};
+use super::{output, wait};
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::DeregisterJob;
-use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::JobKey;
 use pannier_model::run::RunRecord;
 use pannier_wire::types::run::Run;
-
-/// Size limit of each of the two streams in a response.
-const MAX_OUTPUT_BYTES: usize = 1 << 20;
 
 /// `GET /v1/run/:id`.
 pub async fn read(call: Call) -> HandlerResult {
@@ -23,8 +19,8 @@ pub async fn read(call: Call) -> HandlerResult {
     wait::until(&call, changes, |state| state.has_run_ended(&key)).await?;
     let record = find(&call, &key).await?;
     let mut run = describe(&call, &record);
-    if wants_output && record.status.has_ended() {
-        add_output(&call, &record, &mut run).await;
+    if wants_output {
+        output::add(&call, std::slice::from_ref(&record), std::slice::from_mut(&mut run)).await;
     }
     wait::respond(&call, &run, record.status.has_ended())
 }
@@ -53,10 +49,10 @@ pub async fn result(call: Call) -> HandlerResult {
     if !record.status.has_ended() {
         return Err(ApiError::new(StatusCode::CONFLICT, "the run has not ended yet"));
     }
-    node::result_tar(&call, &record).await
+    output::result_tar(&call, &record).await
 }
 
-async fn find(call: &Call, key: &JobKey) -> Result<RunRecord, ApiError> {
+pub(super) async fn find(call: &Call, key: &JobKey) -> Result<RunRecord, ApiError> {
     call.api.server.find_run(key).await?.ok_or_else(|| ApiError::not_found("run not found"))
 }
 
@@ -64,21 +60,4 @@ async fn find(call: &Call, key: &JobKey) -> Result<RunRecord, ApiError> {
 pub(super) fn describe(call: &Call, record: &RunRecord) -> Run {
     let state = call.visible(call.api.server.store().load());
     state.run(record)
-}
-
-/// The outcome is known without the node, so missing output does not fail the request.
-async fn add_output(call: &Call, record: &RunRecord, run: &mut Run) {
-    if !authorize(&call.principal, Capability::ReadLogs, Resource::Job(&record.key)) {
-        run.output_error = Some(format!("the output needs the capability {}", Capability::ReadLogs.name()));
-        return;
-    }
-    match node::output(call, record, MAX_OUTPUT_BYTES).await {
-        Ok(output) => {
-            run.stdout = Some(String::from_utf8_lossy(&output.stdout).into_owned());
-            run.stderr = Some(String::from_utf8_lossy(&output.stderr).into_owned());
-            run.stdout_truncated = output.is_stdout_cut;
-            run.stderr_truncated = output.is_stderr_cut;
-        }
-        Err(error) => run.output_error = Some(error.message),
-    }
 }

@@ -7,9 +7,9 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::query::MAX_WAIT;
+use crate::{ApiContext, ApiError};
 use pannier_state::State;
 use pannier_util::go_duration;
 
@@ -52,6 +52,15 @@ pub(super) async fn until<T: Send + Sync>(
         }
     }
     Ok(())
+}
+
+/// Makes the next piece of a streamed body. It fails if the agent stops, so that no client takes the body for complete.
+pub(super) async fn unless_stopping<T>(api: &ApiContext, piece: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
+    tokio::select! {
+        biased;
+        () = api.stopped() => Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "the agent stops")),
+        result = piece => result,
+    }
 }
 
 /// The status is 202 if the client has waited in vain.
