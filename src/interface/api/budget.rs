@@ -26,6 +26,7 @@ const BUDGETS: &[(&str, Budget)] = &[
     ("/v1/project/{name}/releases", Budget::RELEASE),
     ("/v1/apply/plan", Budget::MANY_JOBS),
     ("/v1/job/{*id}/dispatch/batch", Budget::BATCH),
+    ("/v1/batches", Budget::RUNS),
 ];
 
 /// The limits for one body.
@@ -70,6 +71,8 @@ impl Budget {
     const RELEASE: Self = Self { noun: "release", bytes: 8 * MAX_SOURCE, ..Self::MANY_JOBS };
     /// Each dispatch of a full batch can have more than eighty parameters.
     const BATCH: Self = Self { noun: "batch", values: 100 * MAX_DISPATCHES, dispatches: Some(MAX_DISPATCHES), ..Self::DEFAULT };
+    /// The handler limits the number of runs.
+    const RUNS: Self = Self { dispatches: None, ..Self::BATCH };
 
     pub fn of(route: &Route) -> Self {
         BUDGETS.iter().find(|(template, _)| *template == route.template).map_or(Self::DEFAULT, |(_, budget)| *budget)

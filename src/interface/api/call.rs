@@ -85,7 +85,7 @@ impl Warnings {
 }
 
 /// Fields that Nomad's clients send with every write.
-const ENVELOPE: [&str; 5] = ["Region", "Namespace", "SecretID", "AuthToken", "Headers"];
+pub(crate) const ENVELOPE: [&str; 5] = ["Region", "Namespace", "SecretID", "AuthToken", "Headers"];
 
 /// The data for the response to a read: an immutable state, and the index for the client's next blocking query.
 #[derive(Clone)]
@@ -132,17 +132,20 @@ impl Call {
     /// Parses the body as JSON. The case of names does not matter. Unknown fields are ignored, because clients can be older or newer than
     /// the server; the response has a warning about them.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        let (read, unread) = unknown::read_noting(&self.json_body()?, &ENVELOPE).map_err(undecodable)?;
+        self.warnings.add(unread);
+        Ok(read)
+    }
+
+    /// The body as plain JSON, for a handler that checks the fields itself.
+    pub(crate) fn json_body(&self) -> Result<Value, ApiError> {
         if self.body.iter().all(u8::is_ascii_whitespace) {
             return Err(ApiError::bad_request("Request body is empty"));
         }
-        let wrong = |problem: String| ApiError::bad_request(format!("failed to decode the request body: {problem}"));
-        let value = self.json_value().map_err(|error| match error {
-            BodyError::Undecodable(error) => wrong(format!("{error}{}", other_format(&self.body))),
+        self.json_value().map_err(|error| match error {
+            BodyError::Undecodable(error) => undecodable(format!("{error}{}", other_format(&self.body))),
             other => ApiError::from(other),
-        })?;
-        let (read, unread) = unknown::read_noting(&value, &ENVELOPE).map_err(|problem| wrong(problem.to_string()))?;
-        self.warnings.add(unread);
-        Ok(read)
+        })
     }
 
     /// Parses the body, which may be a file that was saved on Windows, as with `curl -d @job.json`.
@@ -229,6 +232,10 @@ pub fn set_cluster_headers(api: &ApiContext, response: &mut Response, index: u64
     }
     set_header(response, "x-nomad-lastcontact", status.last_contact_ms);
     set_header(response, "x-nomad-knownleader", status.leader.is_some());
+}
+
+pub(crate) fn undecodable(problem: impl Display) -> ApiError {
+    ApiError::bad_request(format!("failed to decode the request body: {problem}"))
 }
 
 /// Names the format that a body seems to have, if it is not JSON.

@@ -36,6 +36,11 @@ impl ApiError {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
+    /// Names the part of the request that has caused the error.
+    pub(crate) fn at(self, place: &str) -> Self {
+        Self { message: format!("{place}: {}", self.message), ..self }
+    }
+
     pub fn invalid_method() -> Self {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "Invalid method")
     }

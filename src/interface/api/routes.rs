@@ -112,11 +112,15 @@ pub enum Scope {
     AnyIn,
     /// As `AnyIn`. Whoever may dispatch a job there needs no other capability.
     NewRun,
+    /// As `AnyIn`. It also admits whoever may start runs there, and the handler decides for the batch.
+    Batch,
     Namespace,
     /// At least one resource in that namespace.
     PartOfNamespace,
     /// In the namespace of the query.
     Job,
+    /// As `Job`. It also admits whoever may start that run, and the handler decides.
+    Run,
     /// The main job of a project. Whoever may register it needs no other capability.
     Project,
     /// This row and the next three count as the job that owns them.

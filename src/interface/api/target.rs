@@ -23,6 +23,9 @@ const MAX_PUBLIC_BODY: usize = 128 << 10;
 /// Largest size of an archive with the whole state, in bytes.
 const MAX_SNAPSHOT: usize = 4 << 30;
 
+/// Each of these starts runs: of images, or of a parameterized job.
+const STARTING_RUNS: [Capability; 2] = [Capability::RegisterJob, Capability::DispatchJob];
+
 /// What a request asks for.
 pub struct Target {
     /// `None` if no route has this method and path. The agent that receives the request then responds with an error.
@@ -73,7 +76,9 @@ impl Target {
         let allows = |resource| authorize(principal, self.capability(), resource);
         let may_deploy = self.scope() == Scope::Project && authorize(principal, Capability::RegisterJob, self.object.resource());
         let may_dispatch = self.scope() == Scope::NewRun && authorize(principal, Capability::DispatchJob, self.object.resource());
-        may_deploy || may_dispatch || allows(self.object.resource()) || (self.allocation().is_some() && allows(Resource::Any))
+        let starts_with = |capability| authorize(principal, capability, self.object.resource());
+        let may_start = matches!(self.scope(), Scope::Run | Scope::Batch) && STARTING_RUNS.into_iter().any(starts_with);
+        may_deploy || may_dispatch || may_start || allows(self.object.resource()) || (self.allocation().is_some() && allows(Resource::Any))
     }
 
     /// As [`Self::allows`], with the second capability that some handlers check: for the output of a run, and for a release.
@@ -205,8 +210,9 @@ impl Target {
         self.route.is_some_and(|route| route.template == "/v1/acl/bootstrap")
     }
 
+    /// Whether the request starts a run or a batch, and names it in the header `Location` of its response.
     pub fn starts_run(&self) -> bool {
-        self.route.is_some_and(|route| route.verb == Verb::Put && route.template == "/v1/runs")
+        self.route.is_some_and(|route| route.verb == Verb::Put && matches!(route.template, "/v1/runs" | "/v1/batches"))
     }
 
     /// Whether the request waits for the end of a release, a run or a batch.
@@ -264,13 +270,13 @@ impl Object {
         Some(match scope {
             Scope::Cluster => Self::Cluster,
             Scope::Any => Self::Any,
-            Scope::AnyIn | Scope::NewRun => match namespace()? {
+            Scope::AnyIn | Scope::NewRun | Scope::Batch => match namespace()? {
                 Namespace::One(namespace) => Self::AnyIn(namespace),
                 Namespace::All => Self::Any,
             },
             Scope::Namespace => Self::Namespace(name),
             Scope::PartOfNamespace => Self::AnyIn(name.into()),
-            Scope::Job | Scope::Project => Self::Job(JobKey::new(one_namespace()?, name)),
+            Scope::Job | Scope::Run | Scope::Project => Self::Job(JobKey::new(one_namespace()?, name)),
             Scope::Allocation => row(name.parse().ok().map(OwnedRow::Allocation)),
             Scope::Evaluation => row(name.parse().ok().map(OwnedRow::Evaluation)),
             Scope::Deployment => row(name.parse().ok().map(OwnedRow::Deployment)),

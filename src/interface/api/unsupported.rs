@@ -50,7 +50,7 @@ const PATHS: &[(&str, Reply)] = &[
 ];
 
 /// A script sends these paths if it uses the `BatchID` of a response that has none.
-const EMPTY_BATCH_PATHS: [&str; 3] = ["/v1/batch/", "/v1/batch//cancel", "/v1/batch//retry"];
+const EMPTY_BATCH_PATHS: [&str; 4] = ["/v1/batch/", "/v1/batch//cancel", "/v1/batch//results", "/v1/batch//retry"];
 
 /// The response to a path that no route serves.
 pub fn respond(method: &Method, path: &str) -> HandlerResult {

@@ -130,6 +130,11 @@ pub trait ServerHandle: Send + Sync + 'static {
         Deployed { key: key.clone(), jobs: Vec::new(), releases: Vec::new(), variables: BTreeMap::new() }
     }
 
+    /// Whether all servers know this format level.
+    fn can_use_level(&self, level: u32) -> BoxFuture<'_, bool> {
+        async { false }.boxed()
+    }
+
     /// Whether all servers can store releases.
     fn can_release(&self) -> BoxFuture<'_, bool> {
         async { false }.boxed()

@@ -1,60 +1,83 @@
 //! Requests that start children of parameterized and periodic jobs.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU32;
+
+use serde_json::{Value, json};
 
 use super::register::priority;
 use crate::ApiError;
-use crate::call::{Call, HandlerResult};
+use crate::call::{Call, ENVELOPE, HandlerResult, undecodable};
 use crate::handles::{DispatchInput, DispatchJob, Dispatched, ForcePeriodicJob, ServerError};
-use crate::runs::input_files;
-use pannier_model::Text;
+use crate::runs::entries::{read_strictly, take_list};
+use crate::runs::parameters::{dispatch_of, optional_text, require_level};
+use crate::runs::rules;
+use pannier_config::reading;
 use pannier_model::batch::BatchLimits;
-use pannier_model::run_text::Literal;
+use pannier_model::{JobKey, Text};
 use pannier_state::batch_requests::DispatchBatch;
 use pannier_wire::convert::optional_id;
 use pannier_wire::types::job::{
     DispatchOutcome, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse,
 };
+use pannier_wire::types::run::RunRequest;
+
+/// The fields of a dispatch that the request of a run does not have.
+const OWN_FIELDS: [&str; 2] = ["JobID", "IdPrefixTemplate"];
 
 /// `PUT /v1/job/:id/dispatch`. The idempotency token can be in the query or in the body.
 pub async fn dispatch(call: Call) -> HandlerResult {
-    let request: JobDispatchRequest = call.json_or_default()?;
-    if !request.job_id.is_empty() && request.job_id != call.parameter() {
-        return Err(ApiError::bad_request("Job ID does not match"));
+    let key = call.job_key()?;
+    let body = body_of(&call)?;
+    let mut run: RunRequest = reading::read(&body).map_err(undecodable)?;
+    // Nomad's clients send their default, which the query overrides.
+    run.namespace.clear();
+    if let Some(token) = call.query.get("idempotency_token") {
+        token.clone_into(&mut run.idempotency_token);
     }
-    let token = call.query.get("idempotency_token").map(str::to_owned);
-    let request = JobDispatchRequest { idempotency_token: token.unwrap_or(request.idempotency_token), ..request };
-    let inputs = input_files(&call.api.server.store().load(), &call.one_namespace()?, &request.inputs)?;
-    accept(&call, DispatchInput { inputs, ..input_of(request)? }).await
+    let request: JobDispatchRequest = reading::read(&body).map_err(undecodable)?;
+    let run = checked(&key, &request, run)?;
+    // This only adds warnings for the remaining fields, which may be those of a newer Nomad.
+    call.json_or_default::<JobDispatchRequest>()?;
+    require_level(&call, std::slice::from_ref(&run)).await?;
+    let input = dispatch_of(&call.api.server.store().load(), &key.namespace, run)?;
+    accept(&call, DispatchInput { id_prefix: request.id_prefix_template, ..input }).await
 }
 
 /// `PUT /v1/job/:id/dispatch/batch`. Some of the dispatches can fail while others succeed. The idempotency token in the query takes
 /// the place of a request id, which the front has checked.
 pub async fn dispatch_batch(call: Call) -> HandlerResult {
-    let request: JobDispatchBatchRequest = call.json_or_default()?;
     let key = call.job_key()?;
-    let state = call.api.server.store().load();
-    let mut dispatches = Vec::new();
+    let mut body = body_of(&call)?;
+    let entries = take_list(&mut body, "Dispatches")?;
+    let request: JobDispatchBatchRequest = read_strictly(&body, &ENVELOPE)?;
+    let mut runs = Vec::new();
+    let mut prefixes = Vec::new();
     // One for each dispatch of the request.
     let mut refusals = Vec::new();
     let mut refused = Vec::new();
-    for dispatch in request.dispatches {
-        // A missing file refuses the whole request: each attempt of it must submit the same dispatches.
-        let inputs = input_files(&state, &key.namespace, &dispatch.inputs)?;
-        let valid_token = token(&dispatch.idempotency_token).unwrap_or_default();
-        match input_of(dispatch) {
-            Ok(input) => {
-                dispatches.push(DispatchInput { inputs, ..input });
+    for (ordinal, entry) in entries.into_iter().enumerate() {
+        let dispatch: JobDispatchRequest =
+            reading::read(&entry).map_err(|problem| undecodable(format!("Dispatches[{ordinal}]: {problem}")))?;
+        match read_strictly(&entry, &OWN_FIELDS).and_then(|run| checked(&key, &dispatch, run)) {
+            Ok(run) => {
+                runs.push(run);
+                prefixes.push(dispatch.id_prefix_template);
                 refusals.push(None);
             }
             Err(refusal) => {
                 refusals.push(Some(refusal.message));
-                refused.push(valid_token);
+                refused.push(token(&dispatch.idempotency_token).unwrap_or_default());
             }
         }
     }
-    let batch = (!request.batch_id.is_empty()).then(|| Text::from(request.batch_id));
+    require_level(&call, &runs).await?;
+    let state = call.api.server.store().load();
+    let mut dispatches = Vec::new();
+    for (run, id_prefix) in runs.into_iter().zip(prefixes) {
+        // A missing file refuses the whole request: each attempt of it must submit the same dispatches.
+        dispatches.push(DispatchInput { id_prefix, ..dispatch_of(&state, &key.namespace, run)? });
+    }
+    let batch = optional_text(&request.batch_id);
     let limits = BatchLimits { max_running: NonZeroU32::new(request.max_running), max_failures: NonZeroU32::new(request.max_failures) };
     let started = call.api.server.submit(DispatchBatch { key, batch, dispatches, refused, limits, submitter: call.submitter() }).await?;
 
@@ -88,27 +111,28 @@ fn outcome_of(outcome: Result<Dispatched, ServerError>, batch: Option<Text>) -> 
     }
 }
 
-fn input_of(request: JobDispatchRequest) -> Result<DispatchInput, ApiError> {
-    Ok(DispatchInput {
-        literal: literal_meta(request.literal, &request.meta),
-        payload: request.payload,
-        meta: request.meta.into_iter().map(|(key, value)| (Text::from(key), Text::from(value))).collect(),
-        id_prefix: request.id_prefix_template,
-        priority: priority(request.priority)?,
-        idempotency_token: token(&request.idempotency_token)?,
-        ..DispatchInput::default()
-    })
+fn body_of(call: &Call) -> Result<Value, ApiError> {
+    if call.body.is_empty() { Ok(json!({})) } else { call.json_body() }
 }
 
-pub(crate) fn literal_meta(is_literal: bool, meta: &BTreeMap<String, String>) -> Literal {
-    if is_literal { Literal::Meta(meta.keys().map(|key| Text::from(key.as_str())).collect()) } else { Literal::Nothing }
-}
-
-pub(crate) fn token(text: &str) -> Result<Option<Text>, ApiError> {
-    if text.len() > MAX_TOKEN {
-        return Err(ApiError::bad_request(format!("the idempotency token is longer than {MAX_TOKEN} bytes")));
+/// A dispatch is a run with `Job`, and follows the same rules. `dispatch` and `run` were read from the same JSON.
+fn checked(parent: &JobKey, dispatch: &JobDispatchRequest, run: RunRequest) -> Result<RunRequest, ApiError> {
+    if [&dispatch.job_id, &run.job].into_iter().any(|id| !id.is_empty() && **id != *parent.id) {
+        return Err(ApiError::bad_request("Job ID does not match"));
     }
-    Ok(Some(text).filter(|text| !text.is_empty()).map(Text::from))
+    if !run.image.is_empty() {
+        return Err(ApiError::bad_request("Image cannot be used in a dispatch: the parameterized job sets it"));
+    }
+    // Dispatches have their own text for this error.
+    priority(run.priority)?;
+    let run = RunRequest { job: parent.id.to_string(), ..run };
+    rules::check(&run, &parent.namespace)?;
+    Ok(run)
+}
+
+fn token(text: &str) -> Result<Option<Text>, ApiError> {
+    rules::check_token(text)?;
+    Ok(optional_text(text))
 }
 
 /// `PUT /v1/job/:id/dispatch/payload`. The body is the payload.
@@ -117,9 +141,6 @@ pub async fn dispatch_payload(call: Call) -> HandlerResult {
     let request = DispatchInput { payload: call.body.to_vec(), idempotency_token, ..DispatchInput::default() };
     accept(&call, request).await
 }
-
-/// Largest size of an idempotency token in bytes. It is kept as long as its child.
-const MAX_TOKEN: usize = 1024;
 
 async fn accept(call: &Call, input: DispatchInput) -> HandlerResult {
     let input = DispatchInput { submitter: call.submitter(), ..input };
@@ -140,4 +161,27 @@ pub async fn force_periodic(call: Call) -> HandlerResult {
     let response =
         PeriodicForceResponse { eval_id: optional_id(launched.eval_id), eval_create_index: launched.index, index: launched.index };
     call.written(launched.index, &response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dispatch_has_no_field_that_is_ignored() {
+        let check = |entry: Value| {
+            let dispatch: JobDispatchRequest = reading::read(&entry).unwrap();
+            read_strictly(&entry, &OWN_FIELDS).and_then(|run| checked(&JobKey::new("default", "sweep"), &dispatch, run))
+        };
+        check(serde_json::to_value(JobDispatchRequest { job_id: "sweep".to_owned(), ..JobDispatchRequest::default() }).unwrap()).unwrap();
+        for (entry, expected) in [
+            (json!({"Env": {"RATE": "7"}}), "Env cannot"),
+            (json!({"Image": "alpine"}), "Image cannot"),
+            (json!({"JobID": "other"}), "does not match"),
+            (json!({"Mta": {"N": "1"}}), "Mta is not a field"),
+        ] {
+            let error = check(entry).unwrap_err();
+            assert!(error.message.contains(expected), "{error}");
+        }
+    }
 }

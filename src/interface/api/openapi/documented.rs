@@ -41,7 +41,7 @@ pub use pannier_wire::types::quota::QuotaUsage;
 pub use pannier_wire::types::rebalance::{Rebalance, RebalanceRequest};
 pub use pannier_wire::types::restart::{JobRestart, JobRestartRequest};
 pub use pannier_wire::types::restore_plan::RestorePlan;
-pub use pannier_wire::types::run::{Batch, BatchRetryRequest, BatchRetryResponse, Run, RunRequest, StoredInput};
+pub use pannier_wire::types::run::{Batch, BatchRequest, BatchRetryRequest, BatchRetryResponse, Run, RunRequest, StoredInput};
 pub use pannier_wire::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 pub use pannier_wire::types::search::{SearchRequest, SearchResponse};
 pub use pannier_wire::types::search_fuzzy::{FuzzySearchRequest, FuzzySearchResponse};

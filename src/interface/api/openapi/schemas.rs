@@ -8,9 +8,11 @@ use serde_json::{Map, Value, json};
 /// fails if a required field is missing.
 const ADDED_FIELDS: &[(&str, &[&str])] = &[
     ("BackupStatus", &["PendingRetention"]),
+    ("Batch", &["MaxRunning", "MaxFailures", "Halted", "LostResults", "Unplaceable"]),
     ("JobChildrenSummary", &["Succeeded", "Failed", "Cancelled"]),
     ("JobDispatchBatchResponse", &["BatchID"]),
     ("JobRelease", &["ProjectRelease", "UndoneRelease"]),
+    ("Run", &["Unplaceable", "ResultLost", "Env"]),
     ("SourceFailure", &["Project"]),
     ("StandbyCopy", &["Readiness", "Obstacle"]),
     ("VolumeCopy", &["Number", "Standby", "CopiedAt"]),

@@ -1,14 +1,18 @@
-//! Requests about batches. `jobs::launch` starts them.
+//! Requests about batches. `start_batch` and `jobs::launch` start them.
+
+use std::sync::Arc;
 
 use super::wait;
-use crate::call::{Call, HandlerResult};
+use crate::call::{Call, HandlerResult, done};
+use crate::jobs::admission;
 use crate::query::Namespace;
 use crate::{ApiError, page};
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::Text;
-use pannier_state::batch_requests::{CancelBatch, RetryBatch};
+use pannier_model::batch::Batch;
+use pannier_state::batch_requests::{CancelBatch, DeleteBatch, RetryBatch};
 use pannier_state::{State, Table};
-use pannier_wire::types::run::{Batch, BatchRetryRequest, BatchRetryResponse};
+use pannier_wire::types::run::{self, BatchRetryRequest, BatchRetryResponse};
 
 /// `GET /v1/batches`, the oldest first.
 pub async fn list(call: Call) -> HandlerResult {
@@ -27,8 +31,9 @@ pub async fn list(call: Call) -> HandlerResult {
                 rows.push((batch.create_index, &**batch));
             }
         }
-        let page = page::paginate(rows, &list, |batch| list.keeps(|_| serde_json::to_value(Batch::from(*batch)).unwrap_or_default()))?;
-        Ok(page.map(Batch::from))
+        let page =
+            page::paginate(rows, &list, |batch| list.keeps(|_| serde_json::to_value(state.describe_batch(batch)).unwrap_or_default()))?;
+        Ok(page.map(|batch| state.describe_batch(batch)))
     })
     .await
 }
@@ -37,40 +42,79 @@ pub async fn list(call: Call) -> HandlerResult {
 pub async fn read(call: Call) -> HandlerResult {
     let namespace = call.one_namespace()?;
     super::catch_up(&call).await?;
-    find(&call, Capability::ReadJob)?;
+    let batch = find(&call, call.parameter())?;
+    require(&call, Capability::ReadJob, &batch)?;
     let changes = call.api.server.store().watch_table(Table::Batches);
     let has_ended = |state: &State| state.batch(&namespace, call.parameter()).is_none_or(|batch| batch.has_ended());
     wait::until(&call, changes, has_ended).await?;
-    let batch = find(&call, Capability::ReadJob)?;
-    wait::respond(&call, &batch, batch.status.has_ended())
+    let batch = find(&call, &batch.id)?;
+    wait::respond(&call, &describe(&call, &batch), batch.has_ended())
 }
 
-/// `PUT /v1/batch/:id/cancel`.
+/// `PUT /v1/batch/:id/cancel`. A token that has started the batch may cancel it, as long as it may start such runs.
 pub async fn cancel(call: Call) -> HandlerResult {
-    let batch = find(&call, Capability::DeregisterJob)?;
-    let cancellation = CancelBatch { namespace: batch.namespace.into(), id: batch.id.into(), submitter: call.submitter() };
-    let index = call.api.server.submit(cancellation).await?;
-    call.written(index, &find(&call, Capability::DeregisterJob)?)
+    let batch = find(&call, call.parameter())?;
+    let submitter = call.submitter();
+    let is_own = submitter.as_deref().is_some_and(|caller| batch.was_submitted_by(caller));
+    if !is_own || require(&call, starting_capability(batch.is_of_images), &batch).is_err() {
+        require(&call, Capability::DeregisterJob, &batch)?;
+    }
+    let index = call.api.server.submit(CancelBatch { namespace: batch.parent.namespace.clone(), id: batch.id.clone(), submitter }).await?;
+    let batch = find(&call, &batch.id)?;
+    call.written(index, &describe(&call, &batch))
 }
 
-/// `PUT /v1/batch/:id/retry`.
+/// `PUT /v1/batch/:id/retry`. It needs the same rights as the start of the batch.
 pub async fn retry(call: Call) -> HandlerResult {
     let request: BatchRetryRequest = call.json_or_default()?;
-    let batch = find(&call, Capability::DispatchJob)?;
-    let submitter = call.submitter();
-    let retry = RetryBatch { namespace: batch.namespace.into(), id: batch.id.into(), includes_cancelled: request.cancelled, submitter };
+    let batch = find(&call, call.parameter())?;
+    require(&call, starting_capability(batch.is_of_images), &batch)?;
+    if batch.is_of_images {
+        check_templates(&call, &batch)?;
+    }
+    let namespace = batch.parent.namespace.clone();
+    let retry = RetryBatch { namespace, id: batch.id.clone(), includes_cancelled: request.cancelled, submitter: call.submitter() };
     let outcome = call.api.server.submit(retry).await?;
-    let batch = find(&call, Capability::DispatchJob)?;
-    call.written(outcome.index, &BatchRetryResponse { retried: outcome.retried, remaining: outcome.remaining, batch })
+    let batch = find(&call, &batch.id)?;
+    let response = BatchRetryResponse { retried: outcome.retried, remaining: outcome.remaining, batch: describe(&call, &batch) };
+    call.written(outcome.index, &response)
 }
 
-/// The batch in the path, if the caller has `capability` for its job. The denial does not name that job, which the caller may not know.
-fn find(call: &Call, capability: Capability) -> Result<Batch, ApiError> {
+fn check_templates(call: &Call, batch: &Batch) -> Result<(), ApiError> {
+    let state = call.api.server.store().load();
+    for template in state.batch_templates(&batch.parent.namespace, &batch.id) {
+        admission::check(call, &call.principal, &state, &template)?;
+    }
+    Ok(())
+}
+
+/// `DELETE /v1/batch/:id`.
+pub async fn delete(call: Call) -> HandlerResult {
+    let batch = find(&call, call.parameter())?;
+    require(&call, Capability::PurgeJob, &batch)?;
+    call.api.server.submit(DeleteBatch { namespace: batch.parent.namespace.clone(), id: batch.id.clone() }).await?;
+    Ok(done())
+}
+
+pub(super) fn starting_capability(is_of_images: bool) -> Capability {
+    if is_of_images { Capability::RegisterJob } else { Capability::DispatchJob }
+}
+
+/// It checks no rights.
+pub(super) fn find(call: &Call, id: &str) -> Result<Arc<Batch>, ApiError> {
     let namespace = call.one_namespace()?;
     let state = call.api.server.store().load();
-    let batch = state.batch(&namespace, call.parameter()).ok_or_else(|| ApiError::not_found("batch not found"))?;
-    if !authorize(&call.principal, capability, Resource::Job(&batch.parent)) {
-        return Err(ApiError::denied_for(capability, &format!("the job of batch {}", batch.id)));
+    state.batch(&namespace, id).cloned().ok_or_else(|| ApiError::not_found("batch not found"))
+}
+
+pub(super) fn describe(call: &Call, batch: &Batch) -> run::Batch {
+    call.visible(call.api.server.store().load()).describe_batch(batch)
+}
+
+/// The denial does not name the job of the batch, which the caller may not know.
+fn require(call: &Call, capability: Capability, batch: &Batch) -> Result<(), ApiError> {
+    if authorize(&call.principal, capability, Resource::Job(&batch.parent)) {
+        return Ok(());
     }
-    Ok(Batch::from(&**batch))
+    Err(ApiError::denied_for(capability, &format!("the job of batch {}", batch.id)))
 }

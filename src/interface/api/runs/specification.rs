@@ -1,18 +1,20 @@
-//! Checks the body of a new run, and makes the batch job for an image.
+//! Makes the batch job for the run of an image. It is what a job file would give, so the same checks and permissions apply.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::rules;
 use crate::ApiError;
+use crate::call::Call;
+use crate::jobs::json::{self as job_json, Parsed};
+use pannier_auth::Capability;
 use pannier_util::go_duration;
 use pannier_wire::convert::nanoseconds;
 use pannier_wire::types::run::RunRequest;
 
 /// The name of the group and of the task.
 const NAME: &str = "run";
-
-const MAX_RETRIES: u32 = 100;
 
 /// The shortest delay that `reschedule` allows.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -24,67 +26,54 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(365 * 24 * 3600);
 const FIELDS: &[(&str, &str)] = &[
     ("job.group[run].task[run].resources.memory", "MemoryMB"),
     ("job.group[run].task[run].resources.cpu", "CPU"),
+    ("job.group[run].task[run].resources.cores", "Cores"),
+    ("job.group[run].task[run].resources.device", "GPUs"),
     ("job.group[run].task[run].resources", "CPU and MemoryMB"),
     ("job.group[run].task[run].config.image", "Image"),
     ("job.group[run].task[run].config.command", "Command"),
     ("job.group[run].task[run].config.args", "Command"),
     ("job.group[run].task[run].config", "Image and Command"),
     ("job.group[run].task[run].env", "Env"),
+    ("job.group[run].task[run].secret", "Secrets"),
+    ("job.group[run].task[run].volume_mount", "Volumes"),
     ("job.group[run].task[run]", "Command, Env and Meta"),
     ("job.group[run].max_run_duration", "Timeout"),
     ("job.group[run].reschedule.on_exit_codes", "RetryExitCodes"),
+    ("job.group[run].volume", "Volumes"),
     ("job.meta", "Meta"),
+    ("job.node_pool", "NodePool"),
     ("job.priority", "Priority"),
 ];
 
-/// Refuses fields that would have no effect. The job's own validation checks the other values.
-pub(super) fn check(request: &RunRequest) -> Result<(), ApiError> {
-    if request.image.is_empty() == request.job.is_empty() {
-        return Err(ApiError::bad_request("a run needs either Image, or Job with the ID of a parameterized job"));
-    }
-    let only_for_images = [
-        ("Command", !request.command.is_empty()),
-        ("Env", !request.env.is_empty()),
-        ("CPU", request.cpu.is_some()),
-        ("MemoryMB", request.memory_mb.is_some()),
-        ("Timeout", !request.timeout.is_empty()),
-        ("Retries", request.retries > 0),
-        ("RetryExitCodes", !request.retry_exit_codes.is_empty()),
-    ];
-    if !request.job.is_empty()
-        && let Some((name, _)) = only_for_images.iter().find(|(_, is_set)| *is_set)
-    {
-        return Err(ApiError::bad_request(format!("{name} cannot be used with Job: the parameterized job sets it")));
-    }
-    if request.job.is_empty() && !request.payload.is_empty() {
-        return Err(ApiError::bad_request("Payload cannot be used with Image: use Inputs or Env"));
-    }
-    if request.retries == 0 && !request.retry_exit_codes.is_empty() {
-        return Err(ApiError::bad_request("RetryExitCodes needs Retries"));
-    }
-    if request.retries > MAX_RETRIES {
-        return Err(ApiError::bad_request(format!("Retries must be at most {MAX_RETRIES}")));
-    }
-    if !(0..=100).contains(&request.priority) {
-        return Err(ApiError::bad_request("Priority must be between 1 and 100"));
-    }
-    Ok(())
+/// The valid job for a checked request, if the caller may register it. Errors and warnings name the fields of the request.
+pub(super) fn parse(call: &Call, id: &str, request: &RunRequest) -> Result<Parsed, ApiError> {
+    let parsed = job_json::from_request(call, Capability::RegisterJob, job(id, request)?)
+        .map_err(|error| ApiError { message: with_request_fields(&error.message), ..error })?;
+    let of_job = parsed.warnings.iter().map(|warning| with_request_fields(warning));
+    Ok(Parsed { job: parsed.job, warnings: rules::warning(request).into_iter().chain(of_job).collect() })
 }
 
 /// The job in the API's form. A retry is a new allocation, so its output and its result directory begin empty.
-pub(super) fn job(id: &str, request: &RunRequest) -> Result<Value, ApiError> {
+fn job(id: &str, request: &RunRequest) -> Result<Value, ApiError> {
     let mut config = json!({"image": request.image});
     if let Some((program, arguments)) = request.command.split_first() {
         config["command"] = json!(program);
         config["args"] = json!(arguments);
     }
-    let task = json!({
+    let mut task = json!({
         "Name": NAME,
         "Driver": "docker",
         "Config": config,
         "Env": request.env,
         "Resources": {"CPU": request.cpu, "MemoryMB": request.memory_mb},
     });
+    if request.cores > 0 {
+        task["Resources"]["Cores"] = json!(request.cores);
+    }
+    if request.gpus > 0 {
+        task["Resources"]["Devices"] = json!([{"Name": "gpu", "Count": request.gpus}]);
+    }
+    add_secrets(&mut task, request);
     let reschedule = json!({
         "Attempts": request.retries,
         "Unlimited": false,
@@ -99,12 +88,45 @@ pub(super) fn job(id: &str, request: &RunRequest) -> Result<Value, ApiError> {
         "ReschedulePolicy": reschedule,
         "Tasks": [task],
     });
+    add_volumes(&mut group, request);
     if !request.timeout.is_empty() {
         let timeout = go_duration::parse(&request.timeout).map_err(|error| ApiError::bad_request(format!("Timeout: {error}")))?;
         group["MaxRunDuration"] = json!(nanoseconds(timeout));
     }
     let priority = (request.priority != 0).then_some(request.priority);
-    Ok(json!({"ID": id, "Type": "batch", "Priority": priority, "Meta": request.meta, "TaskGroups": [group]}))
+    let pool = (!request.node_pool.is_empty()).then_some(&request.node_pool);
+    Ok(json!({"ID": id, "Type": "batch", "Priority": priority, "NodePool": pool, "Meta": request.meta, "TaskGroups": [group]}))
+}
+
+/// Each block has the name of its environment variable, by which the node finds the reference in a literal run. The provider `nomad`
+/// would read only the variables of the run's own ID, which nobody knows in advance.
+fn add_secrets(task: &mut Value, request: &RunRequest) {
+    let mut blocks = Vec::new();
+    for (name, secret) in &request.secrets {
+        blocks.push(json!({"Name": name, "Provider": "vault", "Path": vault_path(&secret.path)}));
+        task["Env"][name] = json!(format!("${{secret.{name}.{}}}", secret.key));
+    }
+    if !blocks.is_empty() {
+        task["Secrets"] = Value::Array(blocks);
+    }
+}
+
+/// The provider removes one `data` after the first part, which must not be a part of the variable's own path.
+fn vault_path(variable: &str) -> String {
+    variable.trim_matches('/').replacen('/', "/data/", 1)
+}
+
+/// The label of each block is its position in the request, so errors name that.
+fn add_volumes(group: &mut Value, request: &RunRequest) {
+    let mut mounts = Vec::new();
+    for (position, volume) in request.volumes.iter().enumerate() {
+        let label = position.to_string();
+        group["Volumes"][&label] = json!({"Name": label, "Type": "host", "Source": volume.source, "ReadOnly": volume.read_only});
+        mounts.push(json!({"Volume": label, "Destination": volume.destination, "ReadOnly": volume.read_only}));
+    }
+    if !mounts.is_empty() {
+        group["Tasks"][0]["VolumeMounts"] = Value::Array(mounts);
+    }
 }
 
 /// Rewrites the problems of the job, one on each line, so that they name the fields of the request.
@@ -127,6 +149,7 @@ fn with_request_field(problem: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use pannier_jobspec::privileges::{self, Privilege};
 
     #[test]
     fn an_image_gives_a_valid_job_without_warnings() {
@@ -136,23 +159,32 @@ mod tests {
             json!({"Image": "python:3", "Timeout": "1m", "Retries": 100, "RetryExitCodes": [75], "CPU": 50, "MemoryMB": 64, "Priority": 70}),
         ] {
             let request: RunRequest = serde_json::from_value(body).unwrap();
-            check(&request).unwrap();
+            rules::check(&request, "default").unwrap();
             let parsed = crate::jobs::json::from_value(job("run-1", &request).unwrap()).unwrap();
             assert_eq!(parsed.warnings, Vec::<String>::new());
         }
     }
 
     #[test]
-    fn fields_without_an_effect_are_refused() {
-        for (body, expected) in [
-            (json!({}), "either Image"),
-            (json!({"Image": "a", "Job": "b"}), "either Image"),
-            (json!({"Job": "b", "Timeout": "1m"}), "Timeout cannot"),
-            (json!({"Image": "a", "Payload": "YQ=="}), "Payload cannot"),
-            (json!({"Image": "a", "RetryExitCodes": [75]}), "needs Retries"),
-        ] {
-            let error = check(&serde_json::from_value(body).unwrap()).unwrap_err();
-            assert!(error.message.contains(expected), "{error}");
-        }
+    fn secrets_volumes_and_devices_are_those_of_a_job_file() {
+        let body = json!({
+            "Image": "alpine", "Cores": 2, "GPUs": 1, "NodePool": "lab",
+            "Secrets": {"PASSWORD": {"Path": "lab/data/db", "Key": "password"}},
+            "Volumes": [{"Source": "corpus", "Destination": "/corpus", "ReadOnly": true}],
+        });
+        let job = job_json::from_value(job("run-1", &serde_json::from_value(body).unwrap()).unwrap()).unwrap().job;
+        let task = &job.groups[0].tasks[0];
+        assert_eq!((&*job.node_pool, task.resources.cores, task.resources.devices.len()), ("lab", 2, 1));
+        assert_eq!(&*task.env["PASSWORD"], "${secret.PASSWORD.password}");
+        assert_eq!(&*task.volume_mounts[0].destination, "/corpus");
+        let needed: Vec<Privilege> = privileges::of_job(&job, None).into_iter().map(|found| found.privilege).collect();
+        assert!(needed.contains(&Privilege::Variable("lab/data/db".to_owned())), "{needed:?}");
+        assert!(needed.contains(&Privilege::HostVolume { name: "corpus".into(), read_only: true }), "{needed:?}");
+    }
+
+    #[test]
+    fn a_tiny_cpu_is_valid() {
+        let request = RunRequest { image: "alpine".to_owned(), cpu: Some(2), ..RunRequest::default() };
+        assert!(job_json::from_value(job("run-1", &request).unwrap()).is_ok());
     }
 }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
 
-use super::{input_files, single, specification, wait};
+use super::{parameters, rules, single, specification, wait};
 use crate::call::{Call, HandlerResult};
 use crate::handles::{DispatchInput, DispatchJob, RegisterJob};
 use crate::router::add_warning;
-use crate::{ApiError, audit, jobs};
+use crate::{ApiError, audit};
 use pannier_auth::{Capability, Resource};
 use pannier_model::run::{IMAGE_RUN_PREFIX, RunSpec};
 use pannier_model::run_archive::{RunCursor, RunQuery};
@@ -33,32 +34,39 @@ pub async fn start(call: Call) -> HandlerResult {
     if !call.api.server.can_release().await {
         return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "runs need pannier 0.17 on all servers; until then, register a batch job"));
     }
+    parameters::require_level(&call, std::slice::from_ref(&request)).await?;
     let Started { key, warnings } =
         if request.job.is_empty() { register(&call, &request).await? } else { dispatch(&call, request).await? };
 
     let record = call.api.server.find_run(&key).await?.ok_or_else(removed_since)?;
-    let mut response = call.plain(&single::describe(&call, &record))?;
+    Ok(accepted(call.plain(&single::describe(&call, &record))?, "run", &key.id, &key, &warnings))
+}
+
+/// Completes the response for a new run or batch, which is read at `/v1/<noun>/<id>`. The audit log names `job`.
+pub(super) fn accepted(mut response: Response, noun: &str, id: &str, job: &JobKey, warnings: &[String]) -> Response {
     *response.status_mut() = StatusCode::ACCEPTED;
-    let location = format!("/v1/run/{}?namespace={}", percent::encode(&key.id), percent::encode(&key.namespace));
+    let location = format!("/v1/{noun}/{}?namespace={}", percent::encode(id), percent::encode(&job.namespace));
     let location = HeaderValue::try_from(location).expect("percent-encoded text is valid in a header");
     response.headers_mut().insert(header::LOCATION, location);
-    for warning in &warnings {
+    for warning in warnings {
         add_warning(&mut response, warning);
     }
-    Ok(audit::with_job(response, &key))
+    audit::with_job(response, job)
 }
 
 fn read_request(call: &Call) -> Result<RunRequest, ApiError> {
-    let request: RunRequest = call.json()?;
+    let mut request: RunRequest = call.json()?;
     // A run with a misspelt limit must not start. The router adds the names to the error.
     if !call.warnings.all().is_empty() {
         return Err(ApiError::bad_request("no run was started, because a field would have no effect:"));
     }
-    let namespace = call.one_namespace()?;
-    if !request.namespace.is_empty() && *request.namespace != *namespace {
-        return Err(ApiError::bad_request("Namespace differs from that of the request: set it with ?namespace="));
+    if let Some(token) = call.query.get("idempotency_token") {
+        if !request.idempotency_token.is_empty() && request.idempotency_token != token {
+            return Err(ApiError::bad_request("IdempotencyToken differs from the parameter idempotency_token: send only one"));
+        }
+        token.clone_into(&mut request.idempotency_token);
     }
-    specification::check(&request)?;
+    rules::check(&request, &call.one_namespace()?)?;
     // These are used after the start, when it is too late to refuse them.
     wait::requested(call)?;
     call.query.flag("output", true)?;
@@ -66,47 +74,38 @@ fn read_request(call: &Call) -> Result<RunRequest, ApiError> {
 }
 
 /// A caller who could not see the end is refused before anything starts.
-fn require_read_for_wait(call: &Call, key: &JobKey) -> Result<(), ApiError> {
+pub(super) fn require_read_for_wait(call: &Call, key: &JobKey) -> Result<(), ApiError> {
     if wait::requested(call)?.is_zero() { Ok(()) } else { call.require(Capability::ReadJob, Resource::Job(key)) }
 }
 
 async fn dispatch(call: &Call, request: RunRequest) -> Result<Started, ApiError> {
-    let parent = JobKey::new(call.one_namespace()?, request.job);
+    let parent = JobKey::new(call.one_namespace()?, request.job.as_str());
     call.require(Capability::DispatchJob, Resource::Job(&parent))?;
     require_read_for_wait(call, &parent)?;
     let state = call.api.server.store().load();
     if state.job(&parent).is_some_and(|job| job.periodic.is_some()) {
         return Err(ApiError::bad_request(format!("job {:?} is periodic, so its schedule starts its runs", &*parent.id)));
     }
-    let input = DispatchInput {
-        literal: jobs::launch::literal_meta(request.literal, &request.meta),
-        payload: request.payload,
-        meta: request.meta.into_iter().map(|(key, value)| (Text::from(key), Text::from(value))).collect(),
-        priority: jobs::register::priority(request.priority)?,
-        idempotency_token: jobs::launch::token(call.query.get("idempotency_token").unwrap_or_default())?,
-        inputs: input_files(&state, &parent.namespace, &request.inputs)?,
-        submitter: call.submitter(),
-        ..DispatchInput::default()
-    };
+    let input = DispatchInput { submitter: call.submitter(), ..parameters::dispatch_of(&state, &parent.namespace, request)? };
     let dispatched = call.api.server.submit(DispatchJob { key: parent.clone(), input }).await?;
     Ok(Started { key: JobKey::new(parent.namespace, dispatched.job_id), warnings: Vec::new() })
 }
 
 async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError> {
-    if call.query.get("idempotency_token").is_some() {
-        return Err(ApiError::bad_request("idempotency_token cannot be used with Image: send the header X-Pannier-Request-Id"));
+    if !request.idempotency_token.is_empty() {
+        let problem = "idempotency_token cannot be used with Image: send the header X-Pannier-Request-Id, or start a batch";
+        return Err(ApiError::bad_request(problem));
     }
     // The archive relies on IDs that sort by time. The suffix is the same in each attempt of this request, but the time is not.
     let suffix = format!("-{:012x}", request_id::new_object() & 0xffff_ffff_ffff);
     let id = format!("{IMAGE_RUN_PREFIX}{}{suffix}", Timestamp::now().seconds());
-    let parsed = jobs::json::from_request(call, Capability::RegisterJob, specification::job(&id, request)?)
-        .map_err(|error| ApiError { message: specification::with_request_fields(&error.message), ..error })?;
+    let parsed = specification::parse(call, &id, request)?;
     let mut key = parsed.job.key.clone();
     require_read_for_wait(call, &key)?;
-    let inputs = input_files(&call.api.server.store().load(), &key.namespace, &request.inputs)?;
+    let input = parameters::input_of(&call.api.server.store().load(), &key.namespace, request)?;
     let literal = if request.literal { Literal::Everything } else { Literal::Nothing };
     let registration = RegisterJob {
-        job: Job { submitter: call.submitter(), run: Some(Arc::new(RunSpec { inputs, literal, ..RunSpec::default() })), ..parsed.job },
+        job: Job { submitter: call.submitter(), run: Some(Arc::new(RunSpec { literal, ..input })), ..parsed.job },
         submission: None,
         enforce_index: Some(0),
         eval_priority: None,
@@ -118,8 +117,7 @@ async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError
     if call.api.server.store().load().job(&key).is_none() {
         key = started_before(call, &key.namespace, &suffix).await?;
     }
-    let warnings = parsed.warnings.iter().map(|warning| specification::with_request_fields(warning)).collect();
-    Ok(Started { key, warnings })
+    Ok(Started { key, warnings: parsed.warnings })
 }
 
 async fn started_before(call: &Call, namespace: &Text, suffix: &str) -> Result<JobKey, ApiError> {

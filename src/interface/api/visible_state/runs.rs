@@ -9,7 +9,7 @@ use pannier_model::run::{RunCounts, RunRecord, RunStatus};
 use pannier_model::run_archive::{RunCursor, RunRange, RunSegment};
 use pannier_model::{EvalStatus, Job, JobKey, Text};
 use pannier_util::clock::Timestamp;
-use pannier_wire::types::run::Run;
+use pannier_wire::types::run::{self, Run};
 
 impl VisibleState {
     pub fn batch(&self, namespace: &str, id: &str) -> Option<&Arc<Batch>> {
@@ -18,6 +18,12 @@ impl VisibleState {
 
     pub fn batches(&self) -> impl Iterator<Item = &Arc<Batch>> {
         self.state.batches().filter(|batch| self.reads_job(&batch.parent))
+    }
+
+    /// The caller has checked that the principal may know the batch.
+    pub fn describe_batch(&self, batch: &Batch) -> run::Batch {
+        let lost_results = self.state.lost_results(batch);
+        run::Batch { lost_results, unplaceable: self.state.has_unplaceable_runs(batch), ..run::Batch::from(batch) }
     }
 
     /// All runs of a periodic or parameterized job, also the collected ones.
@@ -70,6 +76,8 @@ impl VisibleState {
         if !self.reads_job(&record.key) {
             return Run { id: run.id, namespace: run.namespace, status: run.status, ..Run::default() };
         }
+        run.result_lost = self.state.is_result_lost(record);
+        run.unplaceable = record.status == RunStatus::Queued && self.state.is_unplaceable(&record.key);
         if let Some((shown, item)) = run.batch.as_mut().zip(record.spec.batch.as_ref()) {
             let newest = self.state.batch_position(&record.key.namespace, item);
             shown.retried = newest.is_some_and(|newest| newest.attempt > item.attempt);

@@ -1,13 +1,15 @@
 //! The API's form of runs and batches.
 
+use std::num::NonZeroU32;
+
 use super::strings;
-use crate::types::run::{Batch, Run, RunBatchItem, RunCounts, RunTask};
+use crate::types::run::{Batch, Run, RunBatchItem, RunCounts, RunResult, RunTask};
 use crate::types::status::{RunCause, RunStatus};
 use pannier_model::batch;
 use pannier_model::run::{self, RunRecord, RunUsage};
 use pannier_util::clock::Timestamp;
 
-/// Without the output and the position in the queue, which a record does not hold.
+/// Without the output, and without what only the state can tell.
 impl From<&RunRecord> for Run {
     fn from(record: &RunRecord) -> Self {
         let batch = record.spec.batch.as_ref();
@@ -30,6 +32,7 @@ impl From<&RunRecord> for Run {
             }),
             image: record.image.as_deref().unwrap_or_default().to_owned(),
             command: record.command.iter().map(ToString::to_string).collect(),
+            env: strings(&record.env),
             meta: strings(&record.meta),
             payload: record.payload.clone(),
             inputs: record.spec.inputs.iter().map(|(name, file)| (name.to_string(), file.sha256.to_string())).collect(),
@@ -38,6 +41,12 @@ impl From<&RunRecord> for Run {
             submitted_at: record.submitted_at.rfc3339(),
             started_at: record.started_at.map(Timestamp::rfc3339),
             finished_at: record.finished_at.map(Timestamp::rfc3339),
+            result: record.result.as_ref().map(|result| RunResult {
+                size: result.size(),
+                sha256: result.sha256(),
+                files_size: result.files_size(),
+                is_on_servers: result.is_whole(),
+            }),
             attempts: record.attempts,
             start_index: record.start_index,
             tasks: record.tasks.iter().map(RunTask::from).collect(),
@@ -86,6 +95,7 @@ impl From<run::RunCounts> for RunCounts {
     }
 }
 
+/// Without what only the state can tell.
 impl From<&batch::Batch> for Batch {
     fn from(batch: &batch::Batch) -> Self {
         Self {
@@ -98,9 +108,13 @@ impl From<&batch::Batch> for Batch {
             counts: batch.counts.into(),
             failures: batch.failures.iter().map(|(cause, count)| (RunCause::from(*cause).to_string(), *count)).collect(),
             cancelled: batch.is_cancelled,
+            max_running: batch.limits.max_running.map_or(0, NonZeroU32::get),
+            max_failures: batch.limits.max_failures.map_or(0, NonZeroU32::get),
+            halted: batch.is_halted,
             submitter: batch.submitter.as_deref().map(Into::into),
             submitted_at: batch.submitted_at.rfc3339(),
             finished_at: batch.finished_at.map(Timestamp::rfc3339),
+            ..Self::default()
         }
     }
 }

@@ -78,6 +78,10 @@ where
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// Bytes as standard base64 text, as Go writes `[]byte`.
 mod base64_bytes {
     use base64::Engine as _;

@@ -5,57 +5,125 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
-use super::null_as_default;
 use super::status::{RunCause, RunStatus};
+use super::{is_default, null_as_default};
 
-/// Body of `POST /v1/runs`. It has either `Image` or `Job`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+/// Body of `POST /v1/runs`, and a run in `POST /v1/batches`. It has either `Image` or `Job`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunRequest {
     /// A container image.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub image: String,
     /// The program and its arguments, as after the image in `docker run`. Empty: the image's own command.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub command: Vec<String>,
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub env: BTreeMap<String, String>,
-    /// In MHz.
-    #[serde(rename = "CPU")]
+    /// In MHz. For whole cores, see `Cores`.
+    #[serde(rename = "CPU", skip_serializing_if = "is_default")]
     pub cpu: Option<u32>,
-    #[serde(rename = "MemoryMB")]
+    /// Whole cores that only this run uses, instead of `CPU`.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub cores: u32,
+    #[serde(rename = "MemoryMB", skip_serializing_if = "is_default")]
     pub memory_mb: Option<u32>,
+    #[serde(rename = "GPUs", deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub gpus: u32,
+    /// Empty: the default pool of the namespace.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub node_pool: String,
+    /// By the name of the environment variable that gets the value.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub secrets: BTreeMap<String, RunSecret>,
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub volumes: Vec<RunVolume>,
     /// How long the command may run, such as `"10m"`. Empty: no limit.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub timeout: String,
     /// How often a failed run is repeated.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub retries: u32,
     /// If it is not empty, an exit with another code is final.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub retry_exit_codes: Vec<u32>,
     /// A parameterized job. It takes the place of all fields above.
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub job: String,
     /// Only with `Job`.
     #[cfg_attr(feature = "schema", schemars(with = "String", extend("contentEncoding" = "base64", "format" = "byte")))]
-    #[serde(with = "crate::types::base64_bytes")]
+    #[serde(with = "crate::types::base64_bytes", skip_serializing_if = "is_default")]
     pub payload: Vec<u8>,
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub meta: BTreeMap<String, String>,
-    /// Passes `Command`, `Env` and `Meta` as they are, without replacing any `${NAME}`.
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "std::ops::Not::not")]
+    /// Passes `Command`, `Env` and `Meta` as they are, without replacing any `${NAME}`. A batch always does that.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub literal: bool,
+    /// The standard input, of at most 64 KiB.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub stdin: String,
     /// For each file name, the `ID` from `PUT /v1/inputs`.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub inputs: BTreeMap<String, String>,
+    /// For each directory name, the `ID` of a tar archive from `PUT /v1/inputs`.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub input_directories: BTreeMap<String, String>,
     /// From 1 to 100. 0 means the default.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub priority: i64,
+    /// No run starts if an earlier one had this token. Outside of a batch, it needs `Job`.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub idempotency_token: String,
     /// If it is set, it must be the namespace of the query.
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub namespace: String,
+}
+
+/// An item of a variable.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RunSecret {
+    /// Of the variable, as in `pannier var put`.
+    pub path: String,
+    /// The name of the item.
+    pub key: String,
+}
+
+/// A host volume in the container of a run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RunVolume {
+    /// The name of the volume.
+    pub source: String,
+    /// The path in the container.
+    pub destination: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub read_only: bool,
+}
+
+/// Body of `POST /v1/batches`. All its runs have the same `Job`, or all have an `Image`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BatchRequest {
+    /// Each run is laid over these: maps are merged by key, and other fields replace.
+    #[serde(deserialize_with = "null_as_default")]
+    pub defaults: RunRequest,
+    /// At most 10,000.
+    #[serde(deserialize_with = "null_as_default")]
+    pub runs: Vec<RunRequest>,
+    /// At most this many runs are started at a time. 0 sets no limit.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub max_running: u32,
+    /// The batch halts after this many failed runs. 0 sets no limit.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub max_failures: u32,
+    /// Adds the runs to this batch. Empty: they join the batch of the known tokens, or else are a new batch.
+    #[serde(rename = "BatchID", deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub batch_id: String,
 }
 
 /// The record of a run.
@@ -83,6 +151,11 @@ pub struct Run {
     /// Why `Stdout` and `Stderr` are missing although the run has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output_error: Option<String>,
+    /// Missing until the servers have asked the node for the result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result: Option<RunResult>,
+    /// A part of the result is only on a node that is down, is gone, or no longer has it.
+    pub result_lost: bool,
     /// Of all tasks together. `null` if it was not measured.
     #[serde(rename = "CPUSeconds")]
     pub cpu_seconds: Option<f64>,
@@ -98,6 +171,8 @@ pub struct Run {
     /// While the run waits. 1 is next.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue_position: Option<u64>,
+    /// The run waits, and no node could hold it even if it were idle.
+    pub unplaceable: bool,
     pub namespace: String,
     /// The parameterized or periodic job. Empty: there is none.
     pub job: String,
@@ -106,6 +181,8 @@ pub struct Run {
     /// Empty if the run has a `Job`, or several main tasks.
     pub image: String,
     pub command: Vec<String>,
+    /// Only for a run of an image in a batch.
+    pub env: BTreeMap<String, String>,
     pub meta: BTreeMap<String, String>,
     #[cfg_attr(feature = "schema", schemars(with = "String", extend("contentEncoding" = "base64", "format" = "byte")))]
     #[serde(with = "crate::types::base64_bytes")]
@@ -123,6 +200,22 @@ pub struct Run {
     pub start_index: u64,
     /// At most 100. The first is a failed task if there is one, and otherwise a main task.
     pub tasks: Vec<RunTask>,
+}
+
+/// The output and the result files of the last start of a run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RunResult {
+    /// In bytes.
+    pub size: u64,
+    #[serde(rename = "SHA256")]
+    pub sha256: String,
+    /// Of the result files, in bytes.
+    pub files_size: u64,
+    /// The servers have a copy of all parts.
+    #[serde(rename = "OnServers")]
+    pub is_on_servers: bool,
 }
 
 /// The place of a run in its batch.
@@ -175,7 +268,7 @@ pub struct RunCounts {
     pub cancelled: u32,
 }
 
-/// Runs of one parameterized job that were dispatched together.
+/// Runs of one parameterized job, or of images, that were started together.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -183,6 +276,7 @@ pub struct Batch {
     #[serde(rename = "ID")]
     pub id: String,
     pub namespace: String,
+    /// `run-*` for a batch of images.
     pub job: String,
     /// `queued` or `running` until all runs have ended. Then `succeeded` if all have and `Refused` is 0, or else `failed` or `cancelled`.
     pub status: RunStatus,
@@ -195,6 +289,16 @@ pub struct Batch {
     pub failures: BTreeMap<String, u32>,
     /// The batch was cancelled, and not retried since. Its tasks may still be stopping.
     pub cancelled: bool,
+    /// 0: no limit.
+    pub max_running: u32,
+    /// 0: no limit.
+    pub max_failures: u32,
+    /// The batch has reached `MaxFailures`, and was not retried since. The runs that had not started are cancelled.
+    pub halted: bool,
+    /// The runs whose results are lost. A retry repeats them.
+    pub lost_results: u32,
+    /// One of its waiting runs is unplaceable.
+    pub unplaceable: bool,
     pub submitter: Option<Actor>,
     pub submitted_at: String,
     pub finished_at: Option<String>,

@@ -87,6 +87,8 @@ impl FakeServer {
             Operation::DispatchBatch(_, responder) => responder.send(Default::default()),
             Operation::StartBatch(_, responder) => responder.send(Ok(Default::default())),
             Operation::CancelBatch(..) | Operation::RetryBatch(..) => return Err(ServerError::NotFound("batch not found".into())),
+            Operation::DeleteBatch(..) => return Err(ServerError::NotFound("batch not found".into())),
+            Operation::DeleteRun(..) => return Err(ServerError::NotFound("run not found".into())),
             Operation::StopAllocation(request, responder) => {
                 let transitions = vec![(request.id, DesiredTransition { reschedule: true, ..Default::default() })];
                 let index = self.apply(Command::SetDesiredTransitions { transitions, evaluations: Vec::new(), at })?;

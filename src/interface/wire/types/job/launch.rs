@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::null_as_default;
+use crate::types::{is_default, null_as_default};
 
 /// Body of `PUT /v1/job/:id/dispatch`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -30,6 +30,12 @@ pub struct JobDispatchRequest {
     /// Passes the values of `Meta` as they are, without replacing any `${NAME}` (pannier's own).
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "std::ops::Not::not")]
     pub literal: bool,
+    /// The standard input, of at most 64 KiB (pannier's own).
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub stdin: String,
+    /// For each directory name, the `ID` of a tar archive from `PUT /v1/inputs` (pannier's own).
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
+    pub input_directories: BTreeMap<String, String>,
 }
 
 /// Body of `PUT /v1/job/:id/dispatch/batch` (pannier's own).
@@ -43,15 +49,11 @@ pub struct JobDispatchBatchRequest {
     pub batch_id: String,
     /// At most this many runs of the batch have unfinished jobs. The others get their jobs later, so no run has an `EvalID`. 0 keeps the
     /// limit of the batch, which has none at first.
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub max_running: u32,
     /// After this many failed runs, those that have not started are cancelled. 0 keeps the limit of the batch, which has none at first.
-    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub max_failures: u32,
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
 }
 
 /// Answer to many dispatches, in their order.
