@@ -70,6 +70,7 @@ pub fn start(
     if let Role::Standalone { server } | Role::Server { server, .. } = &forwarder.role {
         server.connect_history(Arc::<Forwarder>::downgrade(&forwarder));
         server.connect_restarts(Arc::<Forwarder>::downgrade(&forwarder));
+        server.connect_results(Arc::<Forwarder>::downgrade(&forwarder));
         server.connect_routes(Arc::<Forwarder>::downgrade(&forwarder));
         server.connect_registries(Arc::<Forwarder>::downgrade(&forwarder));
         server.connect_image_parts(Arc::<Forwarder>::downgrade(&forwarder));

@@ -94,6 +94,7 @@ impl Agent {
         let files_dir = self.host.directory().join("server-files");
         let server = self.server.get_or_init(|| Server::start(raft.clone(), server_config(&name, setup.seal_key, files_dir), &mut tasks));
         server.connect_restarts(Arc::<FakeHost>::downgrade(&self.host));
+        server.connect_results(Arc::<FakeHost>::downgrade(&self.host));
         if self.host.context.scenario.has_upgrades() {
             tasks.spawn(programs::keep_upgrades(&self.host, server));
         }

@@ -91,6 +91,7 @@ pub use jobs::environment_size;
 pub use jobs::group;
 pub use jobs::in_place;
 pub use jobs::job;
+pub use jobs::kept_result;
 pub use jobs::keys as job_keys;
 pub use jobs::machine;
 pub use jobs::neighbours;

@@ -145,6 +145,13 @@ impl HashedFiles {
         blocking::run(list).await?
     }
 
+    /// Deletes these files at once. A missing one is no error.
+    pub async fn remove(&self, ids: BTreeSet<FileId>) -> io::Result<()> {
+        let paths: Vec<PathBuf> = ids.into_iter().map(|id| self.path(id)).collect();
+        let remove = move || paths.iter().filter(|path| path.exists()).try_for_each(fs::remove_file);
+        blocking::run(remove).await?
+    }
+
     /// Deletes the files that every call has named as `unneeded` for the time `grace`, and that were not renewed in it.
     pub async fn sweep(self: &Arc<Self>, unneeded: BTreeSet<FileId>, grace: Duration) -> io::Result<()> {
         let files = Arc::clone(self);

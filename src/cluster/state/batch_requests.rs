@@ -89,8 +89,8 @@ pub struct CancelBatch {
     pub submitter: Option<Arc<Actor>>,
 }
 
-/// Starts new runs in the place of the failed ones and of those that a halt has cancelled. They come from the current version of
-/// their parent, or from their templates.
+/// Starts new runs in the place of the failed ones, of those that a halt has cancelled, and of those whose result is lost. They come
+/// from the current version of their parent, or from their templates.
 #[derive(Clone, Debug)]
 pub struct RetryBatch {
     pub namespace: Text,
@@ -106,4 +106,23 @@ pub struct BatchRetried {
     /// retries them, or fails with the reason.
     pub remaining: u32,
     pub index: u64,
+}
+
+/// Deletes the job, the records and the results of an ended run that no batch counts.
+#[derive(Clone, Debug)]
+pub struct DeleteRun {
+    pub key: JobKey,
+}
+
+/// Deletes an ended batch with its tokens, and the jobs, records and results of its runs.
+#[derive(Clone, Debug)]
+pub struct DeleteBatch {
+    pub namespace: Text,
+    pub id: Text,
+}
+
+/// Deletes the servers' copies of the results of a job and its runs, because they have the output that its logs had.
+#[derive(Clone, Debug)]
+pub struct DeleteResultCopies {
+    pub job: JobKey,
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::objects::AnyWrite;
 use super::projects::ProjectChange;
 use super::request_records::RequestRecord;
-use super::runs::NewRuns;
+use super::runs::{DeletedRuns, NewCopies, NewRuns};
 use super::tables::Submission;
 use pannier_codec::{CodecError, Persisted};
 use pannier_model::actor::Actor;
@@ -358,11 +358,22 @@ pub enum Command {
     ArchiveRuns {
         writes: Vec<AnyWrite>,
         through: u64,
+        /// The sequence numbers of the records that stay, in order.
+        #[serde(default)]
+        kept: Vec<u64>,
     },
     /// A plan that was decided on a forecast of the state. It is rejected unless its entry gets `index`.
     ApplyPlanAt {
         index: u64,
         plan: Box<Plan>,
+    },
+    KeepResults {
+        copies: Box<NewCopies>,
+    },
+    /// Removes the jobs and records of ended runs. `writes` take them out of the segments and the packs.
+    DeleteRuns {
+        runs: DeletedRuns,
+        writes: Vec<AnyWrite>,
     },
 }
 

@@ -8,7 +8,10 @@ use std::sync::Arc;
 
 use super::alert_requests::{PutAlertChannel, SavedAlertChannel, TestAlertChannel};
 use super::backup_requests::{BackupsChanged, ChangeBackups};
-use super::batch_requests::{BatchDispatched, BatchRetried, BatchStarted, CancelBatch, DispatchBatch, RefusedRun, RetryBatch, StartBatch};
+use super::batch_requests::{
+    BatchDispatched, BatchRetried, BatchStarted, CancelBatch, DeleteBatch, DeleteResultCopies, DeleteRun, DispatchBatch, RefusedRun,
+    RetryBatch, StartBatch,
+};
 use super::maintenance_requests::{CheckMaintenance, DrainWithVolumes, MaintenanceReport, MaintenanceStart, StartMaintenance};
 use super::restart_requests::RestartJob;
 use super::{Command, Rejection, Submission};
@@ -76,6 +79,9 @@ operations! {
     StartBatch -> Result<BatchStarted, RefusedRun>,
     CancelBatch -> u64,
     RetryBatch -> BatchRetried,
+    DeleteRun -> u64,
+    DeleteBatch -> u64,
+    DeleteResultCopies -> u64,
     ForcePeriodicJob -> Registered,
     StopAllocation -> Registered,
     DeleteEvaluations -> u64,

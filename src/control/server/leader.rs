@@ -35,6 +35,8 @@ use crate::jobs::periodic::PeriodicJobs;
 use crate::nodes::maintenance::MaintenanceController;
 use crate::nodes::missed_heartbeats::DownNodes;
 use crate::nodes::suspect_nodes::SuspectNodes;
+use crate::results::copier::ResultCopier;
+use crate::results::retention::PackKeeper;
 use crate::run_archive::controller::RunArchiver;
 use crate::variables::root_keys::RootKeys;
 use pannier_model::NodeStatus;
@@ -59,6 +61,8 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
     tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));
     tasks.spawn(run::<RunArchiver>(Arc::clone(server)));
+    tasks.spawn(run::<ResultCopier>(Arc::clone(server)));
+    tasks.spawn(run::<PackKeeper>(Arc::clone(server)));
     tasks.spawn(run::<VolumeConflicts>(Arc::clone(server)));
     tasks.spawn(run::<Standbys>(Arc::clone(server)));
     tasks.spawn(run::<VolumePurger>(Arc::clone(server)));

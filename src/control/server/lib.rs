@@ -44,6 +44,7 @@ pub mod recovery;
 mod repeated_request;
 pub mod request_claims;
 pub mod restarts;
+pub mod results;
 mod run_archive;
 mod scheduling;
 mod security;
@@ -116,7 +117,7 @@ pub struct ServerConfig {
     pub http_port: u16,
     /// A private directory for the files of a backup of the state. It exists only during one.
     pub backup_staging: std::path::PathBuf,
-    /// The directory for the records of old runs and for input files. It is created with the first of them.
+    /// The directory for the records of old runs, input files and copies of results. It is created with the first of them.
     pub files_dir: std::path::PathBuf,
     /// The registry for the server's metrics.
     pub metrics: Arc<Registry>,
@@ -143,6 +144,7 @@ pub struct Server {
     files: Arc<HashedFiles>,
     /// Held from the check of the limit for input files until the new row is committed.
     input_turn: tokio::sync::Mutex<()>,
+    results: results::Results,
     restart_turns: restarts::RestartTurns,
     node_restarts: OnceLock<Weak<dyn restarts::NodeRestarts>>,
     image_parts: OnceLock<Weak<dyn volumes::backups::ImageParts>>,
@@ -182,6 +184,7 @@ impl Server {
             server_metrics: ServerMetrics::new(&config.metrics),
             files: HashedFiles::open(config.files_dir.clone()),
             input_turn: tokio::sync::Mutex::default(),
+            results: Default::default(),
             config,
             health: Mutex::default(),
             force_garbage: watch::Sender::new(0),

@@ -4,7 +4,9 @@ use futures_util::future::BoxFuture;
 
 use super::{Server, ServerError};
 use pannier_model::workload_identity::Algorithm;
+use pannier_state::batch_requests::DeleteBatch;
 use pannier_state::requests::{DeregisterJob, Operation, RetryJob, SetAllocationHealth, StopAllocation};
+use pannier_state::runs::DeletedRuns;
 
 impl Server {
     /// Executes a request. On success, the write is durable on a quorum, and the responder has the response.
@@ -34,6 +36,12 @@ impl Server {
             Operation::StartBatch(request, responder) => responder.send(Box::pin(self.start_batch(*request)).await?),
             Operation::CancelBatch(request, responder) => responder.send(Box::pin(self.cancel_batch(*request)).await?),
             Operation::RetryBatch(request, responder) => responder.send(Box::pin(self.retry_batch(*request)).await?),
+            Operation::DeleteRun(request, responder) => responder.send(Box::pin(self.delete_runs(DeletedRuns::Run(request.key))).await?),
+            Operation::DeleteBatch(request, responder) => {
+                let DeleteBatch { namespace, id } = *request;
+                responder.send(Box::pin(self.delete_runs(DeletedRuns::Batch { namespace, id })).await?);
+            }
+            Operation::DeleteResultCopies(request, responder) => responder.send(Box::pin(self.delete_result_copies(request.job)).await?),
             Operation::ForcePeriodicJob(request, responder) => {
                 responder.send(self.force_periodic_job(request.key, request.submitter).await?);
             }

@@ -5,6 +5,7 @@ mod batches;
 mod image_batches;
 mod namespaces;
 mod projects;
+mod results;
 mod single_commit;
 mod submission_cost;
 mod ties;

@@ -1,4 +1,4 @@
-//! The transfers of volumes between nodes, and the orders to restart. Real agents relay them through the servers.
+//! The transfers of volumes between nodes, the orders to restart, and the results of runs. Real agents relay them through the servers.
 
 use std::io::{self, Read as _};
 use std::sync::Arc;
@@ -12,12 +12,14 @@ use super::host::FakeHost;
 use crate::network::Address;
 use crate::scenario::Feature;
 use crate::world::machine_of;
+use pannier_model::run_result::{NodeResult, ResultRequest};
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, NodeId, VolumeId};
 use pannier_node::{DataStream, NoData, OtherNodes};
 use pannier_rpc::RpcError;
 use pannier_server::restarts::{NodeRestarts, OrderError, RestartOrder};
+use pannier_server::results::{NoResults, NodeResults};
 
 pub const PATH: &str = "/simulation/peer";
 
@@ -34,6 +36,8 @@ pub enum PeerRequest {
     Snapshot(NodeId, Snapshot),
     Piece,
     Restart(AllocId),
+    Results(ResultRequest),
+    DeleteResults(Vec<AllocId>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -43,6 +47,14 @@ struct PassFields {
     volume: VolumeId,
     base: Option<u64>,
     is_last: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct FoundResults(Vec<NodeResult>);
+
+impl pannier_codec::Persisted for FoundResults {
+    const KIND: u8 = 66;
+    const VERSION: u16 = 1;
 }
 
 fn failed(error: impl ToString) -> RpcError {
@@ -64,6 +76,11 @@ pub async fn respond(host: Arc<FakeHost>, request: PeerRequest) -> Result<Vec<u8
         }
         PeerRequest::Offer(set, request) => serde_json::to_vec(&node.offer_snapshots(set, request).await.map_err(failed)?).map_err(failed),
         PeerRequest::Restart(allocation) => node.restart_task(allocation, None, false).await.map(|()| Vec::new()).map_err(failed),
+        PeerRequest::Results(request) => {
+            let results = node.results(request).await.map_err(failed)?;
+            pannier_codec::encode(&FoundResults(results)).map_err(failed)
+        }
+        PeerRequest::DeleteResults(allocations) => node.delete_results(allocations).await.map(|()| Vec::new()).map_err(failed),
         PeerRequest::Piece => Ok(Vec::new()),
     }
 }
@@ -76,6 +93,10 @@ pub(super) async fn gather(data: DataStream) -> Result<Vec<u8>, RpcError> {
 impl FakeHost {
     async fn ask(&self, node: NodeId, request: PeerRequest) -> Result<Vec<u8>, RpcError> {
         self.context.network.channel(Address::Node(self.machine), Address::Node(machine_of(node))).call(PATH, request, TIMEOUT).await
+    }
+
+    async fn ask_as_server(&self, node: NodeId, request: PeerRequest) -> Result<Vec<u8>, RpcError> {
+        self.context.network.channel(Address::Server(self.machine), Address::Node(machine_of(node))).call(PATH, request, TIMEOUT).await
     }
 
     async fn stream(&self, node: NodeId, request: PeerRequest, is_large: bool) -> Result<DataStream, NoData> {
@@ -106,9 +127,25 @@ impl FakeHost {
 impl NodeRestarts for FakeHost {
     fn restart<'a>(&'a self, order: &'a RestartOrder) -> BoxFuture<'a, Result<(), OrderError>> {
         Box::pin(async move {
-            let channel = self.context.network.channel(Address::Server(self.machine), Address::Node(machine_of(order.node)));
-            let response = channel.call::<_, Vec<u8>>(PATH, PeerRequest::Restart(order.allocation), TIMEOUT).await;
+            let response = self.ask_as_server(order.node, PeerRequest::Restart(order.allocation)).await;
             response.map(drop).map_err(|error| OrderError::Refused(error.to_string()))
+        })
+    }
+}
+
+impl NodeResults for FakeHost {
+    fn read_results(&self, node: NodeId, request: ResultRequest) -> BoxFuture<'_, Result<Vec<NodeResult>, NoResults>> {
+        Box::pin(async move {
+            let bytes = self.ask_as_server(node, PeerRequest::Results(request)).await.map_err(|_| NoResults::NoResponse)?;
+            let found: FoundResults = pannier_codec::decode(&bytes).map_err(|error| NoResults::Failed(error.to_string()))?;
+            Ok(found.0)
+        })
+    }
+
+    fn delete_results(&self, node: NodeId, allocations: Vec<AllocId>) -> BoxFuture<'_, Result<(), NoResults>> {
+        Box::pin(async move {
+            let response = self.ask_as_server(node, PeerRequest::DeleteResults(allocations)).await;
+            response.map(drop).map_err(|_| NoResults::NoResponse)
         })
     }
 }

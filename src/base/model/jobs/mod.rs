@@ -15,6 +15,7 @@ pub mod group;
 mod image_run;
 pub mod in_place;
 pub mod job;
+pub mod kept_result;
 pub mod keys;
 mod lan_bridge;
 pub mod machine;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
+use crate::kept_result::{KeptResult, NotCopied};
 use crate::run_text::Literal;
 use crate::{AllocId, Job, JobKey, NodeId, Text};
 use pannier_util::clock::Timestamp;
@@ -114,7 +115,7 @@ impl Job {
 }
 
 /// The place of a run in its batch. A retry is a new run with the same position.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BatchItem {
     /// Unique in the namespace.
     pub batch: Text,
@@ -260,6 +261,11 @@ pub struct RunRecord {
     /// Only for a run in a batch of images, whose retry needs it.
     #[serde(default)]
     pub env: BTreeMap<Text, Text>,
+    /// The result of the first task. This and `not_copied` are both `None` until the leader has asked the node for it.
+    #[serde(default)]
+    pub result: Option<KeptResult>,
+    #[serde(default)]
+    pub not_copied: Option<NotCopied>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AllocId, Text};
+use crate::{AllocId, NodeId, Text};
 
 /// The first release whose nodes answer a [`ResultRequest`], give a run its `stdin`, and unpack its `input_directories`.
 pub const RELEASE: &str = "0.18.0";
@@ -71,6 +71,33 @@ pub enum ResultPart {
     LeftOut {
         bytes: u64,
     },
+}
+
+/// The two streams of a result.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RunOutput {
+    pub stdout: Vec<u8>,
+    pub stderr: Vec<u8>,
+    pub is_stdout_cut: bool,
+    pub is_stderr_cut: bool,
+}
+
+/// Why a server cannot read a part of a result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResultError {
+    /// The node runs a release before [`RELEASE`], or has not kept the output as a result.
+    #[error("the output is only in the logs of the run")]
+    OnlyInLogs,
+    #[error("the run's node {} does not answer, and only it has the result; wait for the node, or repeat the run", .0.short())]
+    NodeAway(NodeId),
+    #[error("the result has expired or was deleted; repeat the run")]
+    Gone,
+    #[error("{0}")]
+    Damaged(String),
+    #[error("the run's node is still stopping its tasks; try again")]
+    NotEnded,
+    #[error("the run's node cannot read the result: {0}; try again")]
+    Unreadable(String),
 }
 
 impl NodeResult {

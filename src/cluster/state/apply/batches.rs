@@ -52,7 +52,7 @@ impl Transaction<'_> {
             if self.has_known_token(new, run)? {
                 continue;
             }
-            let Some(item) = self.batch_mut(&key)?.place_of(run) else { continue };
+            let Some(item) = self.batch_mut(&key)?.place_of(new, run) else { continue };
             let digest = run.idempotency_token.as_ref().map(|token| self.state.token_digest(parent, token));
             let attempt = StartedRun { id: run.parameters.id.clone(), create_index: self.index };
             self.batch_mut(&key)?.add_attempt(new, &item, digest, attempt);

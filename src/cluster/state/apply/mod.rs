@@ -21,6 +21,7 @@ mod projects;
 mod release_variables;
 mod releases;
 mod restore;
+mod results;
 mod run_records;
 mod runs;
 mod security;
@@ -241,11 +242,13 @@ impl Transaction<'_> {
             Command::StartRuns { runs } => self.start_runs(runs)?,
             Command::CancelBatch { key, submitter, at } => self.cancel_batch(key, submitter.as_ref(), *at)?,
             Command::ForgetBatches { keys } => self.forget_batches(keys),
-            Command::ArchiveRuns { writes, through } => {
+            Command::ArchiveRuns { writes, through, kept } => {
                 self.write_objects(writes)?;
-                self.state.runs.remove_unarchived(*through);
+                self.state.runs.remove_unarchived(*through, kept);
                 self.mark_changed(Table::UnarchivedRuns);
             }
+            Command::KeepResults { copies } => self.keep_results(copies)?,
+            Command::DeleteRuns { runs, writes } => self.delete_runs(runs, writes)?,
             Command::ChangeSecurity { change } => self.change_security(change)?,
             Command::ScaleJob { key, group, event, job, submission, enforce_index, evaluation, at } => {
                 if let Some(job) = job {

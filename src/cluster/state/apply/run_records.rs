@@ -103,6 +103,8 @@ impl Transaction<'_> {
 
     fn put_run(&mut self, job: &Job, run: TrackedRun, now: Timestamp) {
         let before = self.state.runs.tracked.insert(job.key.clone(), run.clone());
+        self.state.runs.awaited.remove(before.as_ref().and_then(|before| before.awaited_result(job)).as_ref());
+        self.state.runs.awaited.insert(run.awaited_result(job));
         let change = StatusChange {
             key: &job.key,
             parent: job.parent(),

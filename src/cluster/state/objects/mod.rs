@@ -106,5 +106,6 @@ define::tables! {
     CreatedHostLists(created_host_lists: pannier_model::ingress_address::CreatedHosts),
     AgreedLevels(agreed_levels: AgreedLevel),
     ProjectRecords(project_records: pannier_model::project::ProjectRecord),
+    ResultPacks(result_packs: pannier_model::kept_result::ResultPack),
     // The order is stored: add new tables at the end.
 }

@@ -8,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::ids::{RunIds, StartedRun};
+use super::results::ResultHolders;
 use super::tokens::{BatchTokens, TokenDigest};
 use crate::State;
 use pannier_model::actor::Actor;
@@ -20,6 +21,7 @@ use pannier_util::clock::Timestamp;
 /// Estimates of memory.
 const BYTES_PER_TEMPLATE: usize = 4096;
 const BYTES_PER_HALTED_RUN: usize = 16;
+const BYTES_PER_RESULT: usize = 32;
 
 /// All runs of one request. They start in one log entry, so a batch is never seen with only some of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -118,6 +120,8 @@ pub(crate) struct StoredBatch {
     /// The failed runs that the last retry has left. They do not count for the next halt.
     #[serde(default)]
     pub earlier_failures: u32,
+    #[serde(default)]
+    pub result_holders: ResultHolders,
     /// By number. A batch of images keeps them for retries, another one only for its runs without a job. Each has a row in snapshots.
     #[serde(skip)]
     pub templates: OrdMap<u32, Arc<Job>>,
@@ -155,6 +159,7 @@ impl StoredBatch {
             tokens: BatchTokens::default(),
             halted: OrdSet::new(),
             earlier_failures: 0,
+            result_holders: OrdMap::new(),
             templates: OrdMap::new(),
             ids: RunIds::default(),
             jobless_runs: 0,
@@ -238,13 +243,18 @@ impl StoredBatch {
     }
 
     /// The place of a new run. `None` if there is nothing to repeat.
-    pub fn place_of(&self, run: &NewRun) -> Option<BatchItem> {
+    pub fn place_of(&self, new: &NewRuns, run: &NewRun) -> Option<BatchItem> {
         let batch = self.batch.id.clone();
         let Some(earlier) = &run.repeats else {
             return Some(BatchItem { batch, position: self.batch.counts.total(), attempt: 1 });
         };
         let known = self.positions.get(&earlier.position).filter(|known| known.attempt == earlier.attempt)?;
-        let can_repeat = matches!(known.status, RunStatus::Failed | RunStatus::Cancelled);
+        let can_repeat = match known.status {
+            RunStatus::Failed | RunStatus::Cancelled => true,
+            // Its result is lost. Servers that know no options would skip the run.
+            RunStatus::Succeeded => new.options.is_some(),
+            RunStatus::Queued | RunStatus::Running => false,
+        };
         can_repeat.then_some(BatchItem { batch, position: earlier.position, attempt: earlier.attempt + 1 })
     }
 
@@ -254,6 +264,9 @@ impl StoredBatch {
             return;
         }
         let before = self.positions.insert(position, after);
+        if before.is_some_and(|before| before.status == RunStatus::Succeeded) {
+            self.forget_result_holder(position);
+        }
         if after.status != RunStatus::Cancelled && self.halted.contains(&position) {
             self.halted.remove(&position);
         }
@@ -336,10 +349,12 @@ impl State {
         self.runs.batches.values().flat_map(|stored| stored.templates.values())
     }
 
-    /// Estimates the memory that a batch takes for the ids, the templates and the retry of its runs.
+    /// Estimates the memory that a batch takes for the ids, the templates, the results and the retry of its runs.
     pub fn batch_run_bytes(&self, namespace: &str, id: &str) -> u64 {
         let Some(stored) = self.stored_batch(namespace, id) else { return 0 };
-        (stored.ids.bytes() + stored.templates.len() * BYTES_PER_TEMPLATE + stored.halted.len() * BYTES_PER_HALTED_RUN) as u64
+        let results: usize = stored.result_holders.values().map(OrdMap::len).sum();
+        let of_runs = stored.ids.bytes() + stored.halted.len() * BYTES_PER_HALTED_RUN + results * BYTES_PER_RESULT;
+        (of_runs + stored.templates.len() * BYTES_PER_TEMPLATE) as u64
     }
 
     /// The batch of a run, unless a retry has taken the run's place.

@@ -237,6 +237,8 @@ impl Runs {
             complete_instances: 0,
             usage: RunUsage::default(),
             tasks: Vec::new(),
+            result: None,
+            not_copied: None,
         };
         Some(record_of(&job, None, outcome))
     }

@@ -2,9 +2,11 @@
 //! the jobs that have [`Job::run`].
 
 mod batches;
+mod deletion;
 mod ids;
 mod jobless;
 mod outcome;
+mod results;
 mod tokens;
 
 use std::sync::Arc;
@@ -12,14 +14,18 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use self::results::{AwaitedResults, awaited_result_of};
 use crate::State;
 use pannier_model::actor::Actor;
+use pannier_model::kept_result::{CopyOutcome, ResultSource};
 use pannier_model::run::{ParentRuns, RunRecord, RunStatus};
 use pannier_model::{Job, JobKey, Task, Text};
 use pannier_util::clock::Timestamp;
 
 pub use batches::{Addition, BatchOptions, NewRun, NewRuns, Position};
+pub use deletion::DeletedRuns;
 pub use jobless::BatchWait;
+pub use results::NewCopies;
 pub use tokens::KnownRun;
 
 pub(crate) use batches::StoredBatch;
@@ -39,10 +45,14 @@ pub(crate) struct Runs {
     pub jobless: JoblessRuns,
     /// The id of the batch that has each token. Derived.
     pub batches_by_token: OrdMap<TokenDigest, Text>,
+    /// Derived.
+    pub awaited: AwaitedResults,
+    /// The offset of the next copy of a result.
+    pub copied_bytes: u64,
     /// By sequence number.
     unarchived: OrdMap<u64, Arc<RunRecord>>,
-    /// By key and `start_index`. Derived.
-    unarchived_by_key: OrdMap<(JobKey, u64), Arc<RunRecord>>,
+    /// The sequence numbers by key and `start_index`. Derived.
+    unarchived_by_key: OrdMap<(JobKey, u64), u64>,
     last_sequence: u64,
 }
 
@@ -68,6 +78,7 @@ pub(crate) enum RunRow {
     Template(BatchKey, u32, Arc<Job>),
     RunId(BatchKey, u32, StartedRun),
     Jobless(JobKey, Arc<JoblessRun>, Option<Arc<JoblessEnd>>),
+    CopiedBytes(u64),
 }
 
 impl Runs {
@@ -88,14 +99,30 @@ impl Runs {
     }
 
     fn insert_unarchived(&mut self, sequence: u64, record: Arc<RunRecord>) {
-        self.unarchived_by_key.insert((record.key.clone(), record.start_index), Arc::clone(&record));
+        self.awaited.insert(awaited_result_of(&record));
+        self.unarchived_by_key.insert((record.key.clone(), record.start_index), sequence);
         self.unarchived.insert(sequence, record);
     }
 
-    pub fn remove_unarchived(&mut self, through: u64) {
-        while let Some((sequence, record)) = self.unarchived.get_min().filter(|(sequence, _)| *sequence <= through).cloned() {
-            self.unarchived.remove(&sequence);
-            self.unarchived_by_key.remove(&(record.key.clone(), record.start_index));
+    /// Removes the records up to `through`, but for those in `kept`, which is in order.
+    pub fn remove_unarchived(&mut self, through: u64, kept: &[u64]) {
+        let sequences: Vec<u64> = self.unarchived.keys().copied().take_while(|sequence| *sequence <= through).collect();
+        for sequence in sequences.into_iter().filter(|sequence| kept.binary_search(sequence).is_err()) {
+            self.remove_record(sequence);
+        }
+    }
+
+    pub fn remove_record(&mut self, sequence: u64) {
+        let Some(record) = self.unarchived.remove(&sequence) else { return };
+        self.unarchived_by_key.remove(&(record.key.clone(), record.start_index));
+        self.awaited.remove(awaited_result_of(&record).as_ref());
+    }
+
+    pub fn set_unarchived_result(&mut self, source: &ResultSource, outcome: CopyOutcome) {
+        let sequence = self.unarchived_by_key.get(&(source.run.clone(), source.start_index)).copied();
+        if let Some(record) = sequence.and_then(|sequence| self.unarchived.get_mut(&sequence)) {
+            let record = Arc::make_mut(record);
+            (record.result, record.not_copied) = outcome.into_fields();
         }
     }
 
@@ -108,6 +135,7 @@ impl Runs {
             .chain(self.jobless.ended.iter().map(|(key, (run, end))| RunRow::Jobless(key.clone(), Arc::clone(run), Some(Arc::clone(end)))))
             .chain(self.unarchived.iter().map(|(sequence, record)| RunRow::Unarchived(*sequence, Arc::clone(record))))
             .chain((self.last_sequence > 0).then_some(RunRow::LastSequence(self.last_sequence)))
+            .chain((self.copied_bytes > 0).then_some(RunRow::CopiedBytes(self.copied_bytes)))
     }
 }
 
@@ -162,12 +190,12 @@ impl State {
     /// The newest one with this key.
     pub fn unarchived_run(&self, key: &JobKey) -> Option<&Arc<RunRecord>> {
         let mut of_key = self.runs.unarchived_by_key.range((key.clone(), 0)..=(key.clone(), u64::MAX));
-        of_key.next_back().map(|(_, record)| record)
+        of_key.next_back().and_then(|(_, sequence)| self.runs.unarchived.get(sequence))
     }
 
     /// By key, then by `start_index`.
     pub fn unarchived_runs_from(&self, first: &JobKey) -> impl Iterator<Item = &Arc<RunRecord>> + use<'_> {
-        self.runs.unarchived_by_key.range((first.clone(), 0)..).map(|(_, record)| record)
+        self.runs.unarchived_by_key.range((first.clone(), 0)..).filter_map(|(_, sequence)| self.runs.unarchived.get(sequence))
     }
 
     /// Adds a row of a snapshot. The jobs were read before.
@@ -179,6 +207,7 @@ impl State {
                     key.clone_from(&job.key);
                     run.submitter.clone_from(&job.submitter);
                 }
+                self.runs.awaited.insert(self.jobs.get(&key).and_then(|job| run.awaited_result(job)));
                 self.runs.tracked.insert(key, run);
             }
             RunRow::Parent(key, runs) => {
@@ -192,6 +221,7 @@ impl State {
             }
             RunRow::Unarchived(sequence, record) => self.runs.insert_unarchived(sequence, record),
             RunRow::LastSequence(sequence) => self.runs.last_sequence = sequence,
+            RunRow::CopiedBytes(bytes) => self.runs.copied_bytes = bytes,
             RunRow::Template(batch, number, template) => {
                 if let Some(stored) = self.runs.batches.get_mut(&batch) {
                     stored.templates.insert(number, template);
@@ -241,6 +271,8 @@ fn record_of(job: &Job, tracked: Option<&TrackedRun>, outcome: RunOutcome) -> Ru
         usage: outcome.usage,
         tasks: outcome.tasks,
         env: repeated_task.map(|task| task.env.clone()).unwrap_or_default(),
+        result: outcome.result,
+        not_copied: outcome.not_copied,
     }
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::workflows::Workflow;
 use crate::{State, condition};
 use pannier_model::event_cause::EventCause;
+use pannier_model::kept_result::{KeptResult, NotCopied};
 use pannier_model::run::{RunCause, RunStatus, RunTask, RunUsage};
 use pannier_model::workflow::{StepState, StepStatus};
 use pannier_model::{AllocClientStatus, Allocation, Job, JobStatus, JobType, Task, TaskEvent, TaskState, Text, event_kind};
@@ -30,6 +31,10 @@ pub(crate) struct RunOutcome {
     pub complete_instances: u32,
     pub usage: RunUsage,
     pub tasks: Vec<RunTask>,
+    #[serde(default)]
+    pub result: Option<KeptResult>,
+    #[serde(default)]
+    pub not_copied: Option<NotCopied>,
 }
 
 /// One instance of a group.
@@ -98,6 +103,8 @@ impl State {
             complete_instances,
             usage: self.task_states_since(job, start_index).map(TaskState::usage).fold(RunUsage::default(), add_usage),
             tasks: tasks_of(job, instances),
+            result: None,
+            not_copied: None,
         }
     }
 

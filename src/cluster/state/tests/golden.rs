@@ -260,8 +260,10 @@ fn samples() -> Vec<(&'static str, Command)> {
         ("start-runs", Command::StartRuns { runs: Box::new(new_runs(at)) }),
         ("cancel-batch", Command::CancelBatch { key: ("default".into(), "batch-1".into()), submitter: None, at }),
         ("forget-batches", Command::ForgetBatches { keys: vec![("default".into(), "batch-1".into())] }),
-        ("archive-runs", Command::ArchiveRuns { writes: Vec::new(), through: 3 }),
+        ("archive-runs", Command::ArchiveRuns { writes: Vec::new(), through: 3, kept: Vec::new() }),
         ("apply-plan-at", Command::ApplyPlanAt { index: 4, plan: Box::default() }),
+        ("keep-results", Command::KeepResults { copies: Box::new(new_copies(at)) }),
+        ("delete-runs", Command::DeleteRuns { runs: crate::runs::DeletedRuns::Run(JobKey::new("default", "golden")), writes: Vec::new() }),
     ]
 }
 
@@ -283,6 +285,16 @@ fn new_runs(at: Timestamp) -> NewRuns {
     let parent = Arc::new(fixtures::job("sweep", JobType::Batch, 1));
     let runs = vec![run(0), run(1)];
     NewRuns { parent, batch: "batch-1".into(), creates_batch: true, refused: Vec::new(), runs, submitter: None, at, options: None }
+}
+
+fn new_copies(at: Timestamp) -> crate::runs::NewCopies {
+    use pannier_model::kept_result::{CopyOutcome, KeptPart, KeptResult, NotCopied, ResultSource};
+    use pannier_util::file_id::{FileId, HashedFile};
+    let source = ResultSource::before_batch(&"batch-1".into());
+    let [stdout, stderr, files] = [1, 2, 3].map(|bytes| KeptPart { bytes, is_copied: bytes < 3 });
+    let result = KeptResult { offset: 0, stdout, stderr, files, is_stdout_cut: true, is_stderr_cut: false, digest: FileId([4; 32]) };
+    let outcomes = vec![(source.clone(), CopyOutcome::Kept(result)), (source, CopyOutcome::NotCopied(NotCopied::Gone))];
+    crate::runs::NewCopies { pack: Some(HashedFile { id: FileId([5; 32]), bytes: 19 }), outcomes, at }
 }
 
 fn project_change(at: Timestamp) -> crate::projects::ProjectChange {
@@ -334,6 +346,8 @@ fn snapshots_keep_their_bytes() {
         "forget-batches",
         "archive-runs",
         "apply-plan-at",
+        "keep-results",
+        "delete-runs",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];
     let apply = |state: &mut State, command| {

@@ -1,4 +1,4 @@
-//! Immutable files that all servers keep outside of the replicated state: segments of records, and input files.
+//! Immutable files that all servers keep outside of the replicated state: segments of records, input files, and packs of results.
 //!
 //! The leader commits the row of a file only when a majority of the voters have synced the file. Each server then makes its directory
 //! match the rows (`upkeep`).

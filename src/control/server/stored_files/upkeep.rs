@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::FileError;
 use crate::Server;
 use crate::controller::changed;
+use pannier_model::kept_result::ResultPack;
 use pannier_raft::Consistency;
 use pannier_state::Table;
 use pannier_util::backoff::Backoff;
@@ -22,10 +23,12 @@ const MAX_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) async fn run(server: Arc<Server>) {
     let mut segments = server.store().watch_table(Table::RunSegments);
     let mut inputs = server.store().watch_table(Table::StoredInputs);
+    let mut packs = server.store().watch_table(Table::ResultPacks);
+    let mut known_packs = BTreeSet::new();
     let mut backoff = Backoff::new(MIN_INTERVAL, MAX_INTERVAL);
     let mut has_warned = false;
     loop {
-        let pause = match Box::pin(round(&server)).await {
+        let pause = match Box::pin(round(&server, &mut known_packs)).await {
             Ok(has_files) => {
                 backoff.reset();
                 has_warned = false;
@@ -33,7 +36,7 @@ pub(crate) async fn run(server: Arc<Server>) {
             }
             Err(error) => {
                 if !has_warned {
-                    tracing::warn!(%error, "cannot update this server's copies of run records and input files");
+                    tracing::warn!(%error, "cannot update this server's copies of run records, input files and results");
                 }
                 has_warned = true;
                 Some(backoff.next_delay())
@@ -43,6 +46,7 @@ pub(crate) async fn run(server: Arc<Server>) {
             biased;
             () = changed(&mut segments) => {}
             () = changed(&mut inputs) => {}
+            () = changed(&mut packs) => {}
             () = server.files.added() => {}
             () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
         }
@@ -51,7 +55,8 @@ pub(crate) async fn run(server: Arc<Server>) {
 }
 
 /// Returns whether there are any files. A file that cannot be fetched does not hold up the others.
-async fn round(server: &Server) -> Result<bool, FileError> {
+async fn round(server: &Server, known_packs: &mut BTreeSet<FileId>) -> Result<bool, FileError> {
+    remove_deleted_packs(server, known_packs).await?;
     let present = server.files.list().await?;
     // An old state lacks the rows of the newest files.
     let may_delete = !present.is_empty() && server.raft().read_barrier(Consistency::Lease).await.is_ok();
@@ -69,4 +74,15 @@ async fn round(server: &Server) -> Result<bool, FileError> {
         }
     }
     outcome
+}
+
+/// A pack whose row is gone never gets another one, so it needs no grace. Its room may be needed at once.
+async fn remove_deleted_packs(server: &Server, known: &mut BTreeSet<FileId>) -> Result<(), FileError> {
+    let current: BTreeSet<FileId> = server.store().load().objects::<ResultPack>().map(|pack| pack.file.id).collect();
+    let deleted = &*known - &current;
+    *known = current;
+    if !deleted.is_empty() {
+        server.files.remove(deleted).await?;
+    }
+    Ok(())
 }

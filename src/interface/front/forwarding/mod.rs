@@ -20,6 +20,7 @@ mod node_history;
 mod node_images;
 mod node_registries;
 mod node_restarts;
+mod node_results;
 mod node_routes;
 mod other_nodes;
 mod program_upload;

@@ -1,4 +1,4 @@
-//! Repeats the unsuccessful runs of a batch. Their parameters come from their records.
+//! Repeats the unsuccessful runs of a batch, and those whose result is lost. Their parameters come from their records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,9 @@ impl Server {
             return response(&self.store().load(), &request, index);
         }
         let batch = existing_batch(&state, &request.namespace, &request.id)?;
-        if count_to_repeat(batch.counts, state.runs_cancelled_by_halt(&request.namespace, &request.id), &request) == 0 {
+        let knows_admission = self.knows_admission().await;
+        let lost = if knows_admission { state.lost_results(batch) } else { 0 };
+        if count_to_repeat(batch.counts, state.runs_cancelled_by_halt(&request.namespace, &request.id), &request) + lost == 0 {
             return Ok(BatchRetried { retried: 0, remaining: 0, index: batch.modify_index });
         }
         check_registration(&state)?;
@@ -35,8 +37,7 @@ impl Server {
             Some(first) => Arc::clone(first),
             None => Arc::clone(usable_parent(&state, &batch.parent)?),
         };
-        let repetitions = Box::pin(self.find_repetitions(&state, &parent, &images, &request)).await?;
-        let knows_admission = self.knows_admission().await;
+        let repetitions = Box::pin(self.find_repetitions(&state, &parent, &images, &request, lost > 0)).await?;
         let mut new = NewRuns {
             parent,
             batch: request.id.clone(),
@@ -63,6 +64,7 @@ impl Server {
         parent: &Job,
         images: &[Arc<Job>],
         request: &RetryBatch,
+        includes_lost: bool,
     ) -> Result<Vec<(BatchItem, RunParameters)>, ServerError> {
         let mut found = BTreeMap::new();
         let mut bytes = 0;
@@ -72,7 +74,8 @@ impl Server {
             let query = RunQuery { batch: Some(request.id.clone()), cursor, ..RunQuery::new(request.namespace.clone()) };
             let page = self.list_runs(query).await?;
             for record in &page.records {
-                let Some(item) = record.spec.batch.as_ref().filter(|item| is_to_repeat(state, item, request)) else { continue };
+                let is_lost = includes_lost && state.is_result_lost(record);
+                let Some(item) = record.spec.batch.as_ref().filter(|item| is_to_repeat(state, item, request, is_lost)) else { continue };
                 match repetition_of(state, parent, images, record) {
                     Ok(parameters) => {
                         bytes += bytes_of(&parameters);
@@ -98,12 +101,13 @@ fn count_to_repeat(counts: RunCounts, halted: u32, request: &RetryBatch) -> u32 
     counts.failed + if request.includes_cancelled { counts.cancelled } else { halted }
 }
 
-fn is_to_repeat(state: &State, item: &BatchItem, request: &RetryBatch) -> bool {
+fn is_to_repeat(state: &State, item: &BatchItem, request: &RetryBatch, is_result_lost: bool) -> bool {
     let newest = state.batch_position(&request.namespace, item).filter(|newest| newest.attempt == item.attempt);
     newest.is_some_and(|newest| match newest.status {
         RunStatus::Failed => true,
         RunStatus::Cancelled => request.includes_cancelled || state.is_cancelled_by_halt(&request.namespace, item),
-        RunStatus::Queued | RunStatus::Running | RunStatus::Succeeded => false,
+        RunStatus::Succeeded => is_result_lost,
+        RunStatus::Queued | RunStatus::Running => false,
     })
 }
 
@@ -143,5 +147,10 @@ fn bytes_of(parameters: &RunParameters) -> usize {
 
 fn response(state: &State, request: &RetryBatch, index: u64) -> Result<BatchRetried, ServerError> {
     let addition = state.batch_addition(&request.namespace, &request.id, index).ok_or(ServerError::NotFound("batch not found".into()))?;
-    Ok(BatchRetried { retried: addition.started.count(), remaining: count_to_repeat(addition.counts, addition.halted, request), index })
+    let lost = state.batch(&request.namespace, &request.id).map_or(0, |batch| state.lost_results(batch));
+    Ok(BatchRetried {
+        retried: addition.started.count(),
+        remaining: count_to_repeat(addition.counts, addition.halted, request) + lost,
+        index,
+    })
 }

@@ -126,7 +126,7 @@ fn a_long_queue_has_few_jobs_and_keeps_its_records_after_a_cancellation() {
     assert!(world.state.is_run_without_job(&key(RUNS - 1)), "the last records wait for room in the archive");
     assert!(snapshot::decode(&snapshot::encode(&world.state).unwrap()).unwrap() == world.state);
 
-    world.state.must(Command::ArchiveRuns { writes: Vec::new(), through: 1_000 });
+    world.state.must(Command::ArchiveRuns { writes: Vec::new(), through: 1_000, kept: Vec::new() });
     assert_eq!(world.state.unarchived_run(&key(RUNS - 1)).unwrap().status, RunStatus::Cancelled);
 }
 

@@ -65,7 +65,7 @@ fn each_run_of_a_job_leaves_one_record() {
     let statuses: Vec<_> = world.state.unarchived_runs().map(|(_, record)| record.status).collect();
     assert_eq!(statuses, [RunStatus::Succeeded, RunStatus::Cancelled, RunStatus::Failed]);
     assert_eq!(**world.state.unarchived_runs_from(&job.key).next().unwrap(), first);
-    world.state.must(Command::ArchiveRuns { writes: Vec::new(), through: 2 });
+    world.state.must(Command::ArchiveRuns { writes: Vec::new(), through: 2, kept: Vec::new() });
     assert_eq!(world.state.unarchived_runs_from(&job.key).count(), 1);
 }
 

@@ -1,0 +1,153 @@
+//! Which results await their copy, and which are lost.
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use super::{StoredBatch, TrackedRun};
+use crate::State;
+use pannier_model::batch::Batch;
+use pannier_model::kept_result::{CopyOutcome, KeptResult, NotCopied, ResultPack, ResultSource};
+use pannier_model::run::{BatchItem, RunRecord, RunStatus};
+use pannier_model::{Job, NodeId, NodeStatus};
+use pannier_util::clock::Timestamp;
+use pannier_util::file_id::HashedFile;
+
+/// Ends the wait of some results for their copies.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NewCopies {
+    /// `None` if the copies have no bytes.
+    pub pack: Option<HashedFile>,
+    /// The offsets count from the first copy in `pack`. A result that is no longer awaited is skipped.
+    pub outcomes: Vec<(ResultSource, CopyOutcome)>,
+    pub at: Timestamp,
+}
+
+/// The results of the records in the state that have no [`CopyOutcome`] yet. No set is empty.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct AwaitedResults(OrdMap<NodeId, OrdSet<ResultSource>>);
+
+/// The succeeded positions of a batch by the node that has their result; `None` if that node has lost it. Each has the offset of its
+/// copy, if that is whole. So lost results are counted without their records.
+pub(crate) type ResultHolders = OrdMap<Option<NodeId>, OrdMap<u32, Option<u64>>>;
+
+impl AwaitedResults {
+    pub fn insert(&mut self, source: Option<ResultSource>) {
+        if let Some(source) = source {
+            self.0.entry(source.node).or_default().insert(source);
+        }
+    }
+
+    /// Returns whether the result was awaited.
+    pub fn remove(&mut self, source: Option<&ResultSource>) -> bool {
+        let Some(source) = source.filter(|source| self.contains(source)) else { return false };
+        if let Some(of_node) = self.0.get_mut(&source.node) {
+            of_node.remove(source);
+            if of_node.is_empty() {
+                self.0.remove(&source.node);
+            }
+        }
+        true
+    }
+
+    fn contains(&self, source: &ResultSource) -> bool {
+        self.0.get(&source.node).is_some_and(|of_node| of_node.contains(source))
+    }
+}
+
+pub(super) fn awaited_result_of(record: &RunRecord) -> Option<ResultSource> {
+    if record.result.is_some() || record.not_copied.is_some() { None } else { record.result_source() }
+}
+
+impl TrackedRun {
+    pub(crate) fn awaited_result(&self, job: &Job) -> Option<ResultSource> {
+        let outcome = self.outcome.as_deref().filter(|outcome| outcome.result.is_none() && outcome.not_copied.is_none())?;
+        ResultSource::new(&job.key, self.start_index, job.batch_item(), &outcome.tasks)
+    }
+}
+
+impl StoredBatch {
+    /// Notes where the result of a run is, if the batch counts the run as succeeded.
+    pub fn add_result_holder(&mut self, source: &ResultSource, outcome: &CopyOutcome) {
+        let Some(item) = source.item.as_ref().filter(|item| self.has_succeeded(item)) else { return };
+        let (node, copy) = match outcome {
+            CopyOutcome::Kept(result) if result.size() == 0 => return,
+            CopyOutcome::Kept(result) => (Some(source.node), result.is_whole().then_some(result.offset)),
+            CopyOutcome::NotCopied(NotCopied::OnNode | NotCopied::InLogs) => (Some(source.node), None),
+            CopyOutcome::NotCopied(NotCopied::Gone) => (None, None),
+        };
+        self.result_holders.entry(node).or_default().insert(item.position, copy);
+    }
+
+    pub(super) fn forget_result_holder(&mut self, position: u32) {
+        let holders = self.result_holders.iter().filter(|(_, positions)| positions.contains_key(&position));
+        let nodes: Vec<Option<NodeId>> = holders.map(|(node, _)| *node).collect();
+        for node in nodes {
+            if let Some(positions) = self.result_holders.get_mut(&node) {
+                positions.remove(&position);
+            }
+        }
+    }
+
+    fn has_succeeded(&self, item: &BatchItem) -> bool {
+        self.positions.get(&item.position).is_some_and(|newest| newest.attempt == item.attempt && newest.status == RunStatus::Succeeded)
+    }
+}
+
+impl State {
+    pub fn nodes_with_awaited_results(&self) -> impl Iterator<Item = NodeId> {
+        self.runs.awaited.0.keys().copied()
+    }
+
+    pub fn awaited_results_on(&self, node: NodeId) -> impl Iterator<Item = &ResultSource> {
+        self.runs.awaited.0.get(&node).into_iter().flatten()
+    }
+
+    pub fn is_result_awaited(&self, source: &ResultSource) -> bool {
+        self.runs.awaited.contains(source)
+    }
+
+    /// Whether the servers have all parts of the result now.
+    pub fn has_whole_copy(&self, result: &KeptResult) -> bool {
+        let span = result.span();
+        result.is_whole() && (span.is_empty() || self.result_pack_at(span.start).is_some_and(|pack| pack.locate(span).is_some()))
+    }
+
+    /// Whether a part of the result is only on a node that is down or gone, or that had lost it before it could be copied.
+    pub fn is_result_lost(&self, record: &RunRecord) -> bool {
+        let Some(source) = record.result_source() else { return false };
+        let needs_node = match (&record.result, record.not_copied) {
+            (Some(result), _) => result.size() > 0 && (!result.is_whole() || result.offset < self.oldest_copy_offset()),
+            (None, Some(NotCopied::Gone)) => return true,
+            (None, Some(NotCopied::OnNode | NotCopied::InLogs)) => true,
+            (None, None) => self.is_result_awaited(&source),
+        };
+        needs_node && self.is_down_or_gone(source.node)
+    }
+
+    /// The number of the succeeded runs of a batch for which [`Self::is_result_lost`] holds. Only runs of lost nodes are visited.
+    pub fn lost_results(&self, batch: &Batch) -> u32 {
+        let namespace = &batch.parent.namespace;
+        let Some(stored) = self.stored_batch(namespace, &batch.id) else { return 0 };
+        let oldest = self.oldest_copy_offset();
+        let mut lost = 0;
+        for (_, positions) in stored.result_holders.iter().filter(|(node, _)| node.is_none_or(|node| self.is_down_or_gone(node))) {
+            lost += positions.values().filter(|copy| copy.is_none_or(|offset| offset < oldest)).count();
+        }
+        for (_, awaited) in self.runs.awaited.0.iter().filter(|(node, _)| self.is_down_or_gone(**node)) {
+            for source in awaited.range(ResultSource::before_batch(&batch.id)..) {
+                let Some(item) = source.item.as_ref().filter(|item| item.batch == batch.id) else { break };
+                lost += usize::from(source.run.namespace == *namespace && stored.has_succeeded(item));
+            }
+        }
+        u32::try_from(lost).unwrap_or(u32::MAX)
+    }
+
+    /// Packs expire in their order, so the copies before this offset are gone.
+    fn oldest_copy_offset(&self) -> u64 {
+        self.objects::<ResultPack>().next().map_or(u64::MAX, |pack| pack.start)
+    }
+
+    fn is_down_or_gone(&self, node: NodeId) -> bool {
+        self.node(node).is_none_or(|node| node.status == NodeStatus::Down)
+    }
+}

@@ -1,0 +1,28 @@
+//! The requests with which a server reads and deletes the results of runs on nodes.
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+
+use super::Forwarder;
+use pannier_api::node_results::{self, NodeResultsError};
+use pannier_model::run_result::{NodeResult, ResultRequest};
+use pannier_model::{AllocId, NodeId};
+use pannier_server::results::{NoResults, NodeResults};
+
+impl NodeResults for Forwarder {
+    fn read_results(&self, node: NodeId, request: ResultRequest) -> BoxFuture<'_, Result<Vec<NodeResult>, NoResults>> {
+        async move { node_results::read(self, node, request).await.map_err(convert) }.boxed()
+    }
+
+    fn delete_results(&self, node: NodeId, allocations: Vec<AllocId>) -> BoxFuture<'_, Result<(), NoResults>> {
+        async move { node_results::delete(self, node, &allocations).await.map_err(convert) }.boxed()
+    }
+}
+
+fn convert(error: NodeResultsError) -> NoResults {
+    match error {
+        NodeResultsError::OlderRelease => NoResults::OlderRelease,
+        NodeResultsError::NoResponse => NoResults::NoResponse,
+        NodeResultsError::Failed(problem) => NoResults::Failed(problem),
+    }
+}
