@@ -169,7 +169,7 @@ impl ServerHandle for LocalServer {
     fn read_outputs<'a>(&'a self, records: &'a [RunRecord]) -> BoxFuture<'a, Vec<Result<RunOutput, ResultError>>> {
         async move {
             let outputs = self.server.read_outputs(records).await;
-            outputs.into_iter().map(|output| output.map(run_output).map_err(result_error)).collect()
+            outputs.into_iter().map(|output| output.map_err(result_error)).collect()
         }
         .boxed()
     }
@@ -184,6 +184,10 @@ impl ServerHandle for LocalServer {
 
     fn store_input(&self, namespace: Text, content: BoxStream<'static, std::io::Result<Bytes>>) -> PendingResult<'_, InputFile> {
         self.server.store_input(namespace, content).boxed()
+    }
+
+    fn can_use_level(&self, level: u32) -> BoxFuture<'_, bool> {
+        self.server.raft().can_use_level(level).boxed()
     }
 
     fn can_release(&self) -> BoxFuture<'_, bool> {
@@ -261,10 +265,6 @@ impl ServerHandle for LocalServer {
     fn variable_items(&self, state: &State, variable: &Variable) -> Result<Items, ServerError> {
         self.server.open_items(state, variable)
     }
-}
-
-fn run_output(output: results::RunOutput) -> RunOutput {
-    RunOutput { stdout: output.stdout, stderr: output.stderr, is_stdout_cut: output.is_stdout_cut, is_stderr_cut: output.is_stderr_cut }
 }
 
 fn result_error(error: results::ResultError) -> ResultError {

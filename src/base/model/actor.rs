@@ -54,6 +54,12 @@ impl Actor {
     /// The format level that added `parks_routes`.
     pub const PARKING_SINCE: u32 = 18;
 
+    /// Whether both hold the same API token. Other actors are known only by names, which need not be unique.
+    pub fn has_token_of(&self, other: &Self) -> bool {
+        let token_of = |actor: &Self| if actor.kind == ActorKind::Token { actor.accessor } else { None };
+        token_of(self).is_some() && token_of(self) == token_of(other)
+    }
+
     /// A user of an agent's machine, without a token.
     pub fn local_user(name: Text) -> Self {
         Self { name, ..ActorKind::Local.into() }

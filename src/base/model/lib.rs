@@ -58,6 +58,7 @@ pub use allocations::event_kind;
 pub use allocations::interruption;
 pub use allocations::memory_limit;
 pub use allocations::readiness;
+pub use allocations::start_failure;
 pub use allocations::stop_reason;
 pub use allocations::task_event;
 pub use allocations::verdict;

@@ -213,8 +213,13 @@ impl State {
         let metrics = evaluation.failed_groups.get(group);
         let missing = metrics.into_iter().flat_map(|metrics| &metrics.missing);
         let missing = missing.take(2).map(|missing| missing.what.to_string()).collect::<Vec<_>>();
-        let of_nodes =
-            || if missing.is_empty() { self.no_candidates(&job.node_pool) } else { format!("no node fits ({})", missing.join("; ")) };
+        let is_unplaceable = metrics.is_some_and(|metrics| metrics.is_unplaceable());
+        let of_nodes = || match (is_unplaceable, missing.is_empty()) {
+            (true, true) => format!("no node of pool {} could ever hold it, even when empty", job.node_pool),
+            (true, false) => format!("no node could ever hold it, even when empty ({})", missing.join("; ")),
+            (false, true) => self.no_candidates(&job.node_pool),
+            (false, false) => format!("no node fits ({})", missing.join("; ")),
+        };
         let cause = match metrics.and_then(|metrics| Some((metrics.quota.as_ref()?, metrics.lacks_only_quota()))) {
             Some((quota, true)) => quota.to_string(),
             Some((quota, false)) => format!("{}, and {quota}", of_nodes()),

@@ -98,6 +98,9 @@ impl State {
         }
         self.creation_order.index_allocation(Some(before), after);
         self.count_usage(Some(before), after);
+        if let Some(after) = after {
+            self.count_start(before, after);
+        }
         self.count_for_namespace(Some(before), after);
         self.index_services(Some(before), after);
     }

@@ -134,6 +134,8 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         request_records,
         workflows,
         runs,
+        // Counted anew from later reports.
+        start_failures: _,
         // Derived: `insert` computes these from the rows.
         children: _,
         child_counts: _,

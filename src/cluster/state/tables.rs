@@ -18,6 +18,7 @@ use super::request_records::RequestRecords;
 use super::restore::StagedRestore;
 use super::runs::Runs;
 use super::services::Services;
+use super::start_failures::StartFailures;
 use super::summary::ChildCounts;
 use super::text_interner::TextInterner;
 use super::volumes::VolumeIndex;
@@ -110,6 +111,7 @@ pub struct State {
     pub(super) routes: Routes,
     pub(super) claims: ClaimIndex,
     pub(super) job_sample: JobSample,
+    pub(super) start_failures: StartFailures,
     pub(super) jobs_by_feature: JobsByFeature,
     pub(super) volume_index: VolumeIndex,
     pub(super) workflows: Workflows,

@@ -142,6 +142,7 @@ pub struct Server {
     gate: gate::Gate,
     early_plans: scheduling::EarlyPlans,
     files: Arc<HashedFiles>,
+    decoded_segments: run_archive::cache::SegmentCache,
     /// Held from the check of the limit for input files until the new row is committed.
     input_turn: tokio::sync::Mutex<()>,
     results: results::Results,
@@ -183,6 +184,7 @@ impl Server {
             raft,
             server_metrics: ServerMetrics::new(&config.metrics),
             files: HashedFiles::open(config.files_dir.clone()),
+            decoded_segments: Default::default(),
             input_turn: tokio::sync::Mutex::default(),
             results: Default::default(),
             config,

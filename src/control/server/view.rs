@@ -1,5 +1,6 @@
 //! The scheduler's read-only view of the state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pannier_model::cluster_network::Phase;
@@ -9,6 +10,7 @@ use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::rebalance::Rebalance;
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::start_failure::{FailedStarts, Work};
 use pannier_model::volume_access::NamedVolumes;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::workflow::{StepStatus, StepWork};
@@ -107,6 +109,14 @@ impl StateView for View<'_> {
 
     fn steps(&self, job: &Job) -> Vec<StepStatus> {
         self.0.steps(job)
+    }
+
+    fn work_of(&self, job: &Job, group: &Text) -> Option<Work> {
+        self.0.work_of(job, group)
+    }
+
+    fn failed_starts(&self, work: &Work) -> BTreeMap<NodeId, FailedStarts> {
+        self.0.failed_starts(work).map(|(node, starts)| (node, starts.clone())).collect()
     }
 
     fn planned_node(&self, alloc: AllocId) -> Option<NodeId> {

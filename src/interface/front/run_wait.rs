@@ -1,4 +1,5 @@
 //! Serves `POST /v1/runs?wait=` as two requests: the leader starts the run, and the server that got the request reads it until it ends.
+//! The same holds for `POST /v1/batches`.
 //!
 //! The wait is therefore no part of the write. It outlasts the leader, ends with its client or its token, and happens again for a repeated
 //! request. The output does not get into the record of the request, which is replicated.

@@ -76,7 +76,11 @@ impl EnvironmentSource<'_> {
         self.add_meta(&mut env);
 
         let own: Vec<_> = if *self.job.literal() == Literal::Everything {
-            self.task.env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+            // A variable with the name of a `secret` block holds the reference to that secret, and no text of the caller.
+            let interpolation = Interpolation { env: &self.secrets.beside(&env), node: self.node, region: self.region };
+            let is_secret = |name: &str| self.task.secret_blocks().iter().any(|block| block.text("Name") == name);
+            let value_of = |name: &str, value: &str| if is_secret(name) { interpolation.text(value) } else { value.to_owned() };
+            self.task.env.iter().map(|(name, value)| (name.to_string(), value_of(name, value))).collect()
         } else {
             let interpolation = Interpolation { env: &self.secrets.beside(&env), node: self.node, region: self.region };
             self.task.env.iter().map(|(name, value)| (interpolation.text(name), interpolation.text(value))).collect()

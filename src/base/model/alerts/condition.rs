@@ -72,6 +72,7 @@ kinds! {
     WindowsMissed "windows-missed" 6,
     PortBlocked "port-blocked" 2,
     OpenToLocalUsers "open-to-local-users" 6,
+    StartsFailing "starts-failing" 2,
 }
 
 impl ConditionKind {
@@ -84,7 +85,7 @@ impl ConditionKind {
             Self::StandbyFailing | Self::VolumeFailedOver | Self::AddressFailing | Self::HostMaintenance => 14,
             Self::ApprovalNeeded | Self::DataUnprotected => 15,
             Self::RestartHalted | Self::NodeReverted | Self::WindowsMissed | Self::PortBlocked => 17,
-            Self::OpenToLocalUsers => 18,
+            Self::OpenToLocalUsers | Self::StartsFailing => 18,
             _ => 10,
         }
     }
@@ -93,7 +94,7 @@ impl ConditionKind {
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
-            && self != Self::OpenToLocalUsers
+            && !matches!(self, Self::OpenToLocalUsers | Self::StartsFailing)
             && !matches!(self, Self::ApprovalNeeded | Self::DataUnprotected | Self::NodeReverted | Self::WindowsMissed)
             && !matches!(
                 self,

@@ -7,6 +7,7 @@ pub mod event_kind;
 pub mod interruption;
 pub mod memory_limit;
 pub mod readiness;
+pub mod start_failure;
 pub mod stop_reason;
 pub mod task_event;
 mod task_exit;

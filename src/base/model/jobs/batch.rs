@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::actor::{Actor, ActorKind};
+use crate::actor::Actor;
 use crate::run::{RunCause, RunCounts, RunFailure};
 use crate::{JobKey, Text};
 use pannier_util::clock::Timestamp;
@@ -77,10 +77,8 @@ impl Batch {
         self.finished_at.is_some()
     }
 
-    /// Whether `caller` holds the API token that began the batch. Other actors are known only by names, which need not be unique.
+    /// Whether `caller` holds the API token that began the batch.
     pub fn was_submitted_by(&self, caller: &Actor) -> bool {
-        let token_of = |actor: &Actor| if actor.kind == ActorKind::Token { actor.accessor } else { None };
-        let own = self.submitter.as_deref().and_then(token_of);
-        own.is_some() && own == token_of(caller)
+        self.submitter.as_deref().is_some_and(|submitter| submitter.has_token_of(caller))
     }
 }

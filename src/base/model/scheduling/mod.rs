@@ -14,4 +14,5 @@ pub mod sparing;
 #[cfg(any(test, feature = "testing"))]
 pub mod stage_examples;
 pub mod stage_verdict;
+mod unplaceable;
 pub mod window;

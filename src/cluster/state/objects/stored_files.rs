@@ -31,6 +31,7 @@ impl Object for RunSegment {
             batches: [Text::from("batch")].into(),
             statuses: [run::RunStatus::Failed].into(),
             records: 7,
+            start_indexes: None,
         };
         let file = HashedFile { id: FileId([2; 32]), bytes: 3 };
         Self { number: 1, file, last_finished_at: pannier_util::clock::Timestamp(4), ranges: vec![range], create_index: 0, modify_index: 0 }

@@ -32,6 +32,8 @@ pub(crate) struct Workflows {
     pub queues: OrdMap<JobKey, RunQueue>,
     /// The blocked evaluations of batch jobs, by namespace. No set is empty. Derived.
     pub blocked: OrdMap<Text, RankedSet<(QueueRank, EvalId)>>,
+    /// Those of them that no node could hold. Derived.
+    pub unplaceable: OrdSet<(JobKey, EvalId)>,
 }
 
 /// The steps of one job, by the position of their group. Only `steps` is stored.

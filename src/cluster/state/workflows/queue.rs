@@ -72,6 +72,11 @@ impl Workflows {
                 self.blocked.remove(&before.job.namespace);
             }
         }
+        if is_blocked_run(after) && after.is_unplaceable() {
+            self.unplaceable.insert((after.job.clone(), after.id));
+        } else if before.is_some_and(Evaluation::is_unplaceable) {
+            self.unplaceable.remove(&(after.job.clone(), after.id));
+        }
         if is_blocked_run(after) {
             self.blocked.entry(after.job.namespace.clone()).or_default().insert((after.rank(), after.id));
         }

@@ -61,6 +61,7 @@ pub(super) fn describe(number: u64, file: HashedFile, records: &[Arc<RunRecord>]
             batches: BTreeSet::new(),
             statuses: BTreeSet::new(),
             records: 0,
+            start_indexes: None,
         });
         if position < range.first {
             range.first = position;
@@ -70,6 +71,8 @@ pub(super) fn describe(number: u64, file: HashedFile, records: &[Arc<RunRecord>]
         range.batches.extend(record.spec.batch.as_ref().map(|item| item.batch.clone()));
         range.statuses.insert(record.status);
         range.records += 1;
+        let (lowest, highest) = range.start_indexes.unwrap_or((record.start_index, record.start_index));
+        range.start_indexes = Some((lowest.min(record.start_index), highest.max(record.start_index)));
         // The end is by the clock of a node, which may be years behind.
         let finished_at = record.finished_at.unwrap_or_default().max(record.submitted_at);
         last_finished_at = last_finished_at.max(finished_at);

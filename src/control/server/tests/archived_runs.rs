@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use super::Lone;
 use crate::run_archive::controller::archive;
 use pannier_model::run::RunStatus;
-use pannier_model::run_archive::{RunPage, RunQuery, RunSegment};
+use pannier_model::run_archive::{RunOrder, RunPage, RunQuery, RunSegment};
 use pannier_model::{AllocId, JobKey, JobType, NodeId, fixtures};
 use pannier_rpc::LinkError;
 use pannier_rpc::stored_files::InputRequest;
@@ -120,4 +120,22 @@ async fn an_input_is_stored_whole_and_only_for_its_namespace() {
     assert_eq!(state.input_file("other", &file.sha256), None);
     let request = InputRequest { allocation: AllocId(1), name: file.sha256, offset: 0 };
     assert!(matches!(server.input_piece(NodeId(1), request).await, Err(LinkError::Refused(_))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn archived_runs_are_found_together_and_listed_newest_first() {
+    let lone = with_runs(&["b", "d", "a", "c"]).await;
+    purge_and_archive(&lone, "d").await;
+    purge(&lone, "a").await;
+    purge_and_archive(&lone, "b").await;
+    let found = lone.server.find_runs(&["d", "x", "c", "b"].map(key)).await;
+    let found: Vec<_> = found.iter().map(|record| record.as_ref().unwrap().as_ref().map(|record| &*record.key.id)).collect();
+    assert_eq!(found, [Some("d"), None, Some("c"), Some("b")]);
+
+    let page = |cursor| lone.server.list_runs(RunQuery { cursor, limit: 2, order: RunOrder::NewestFirst, ..RunQuery::new("default") });
+    let first = page(None).await.unwrap();
+    assert_eq!(ids(&first), ["c", "a"]);
+    let second = page(first.next).await.unwrap();
+    assert_eq!(ids(&second), ["d", "b"]);
+    assert_eq!(second.next, None);
 }

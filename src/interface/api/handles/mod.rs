@@ -10,6 +10,7 @@ mod kept_programs;
 mod logs;
 mod node;
 mod program;
+mod run_output;
 mod server;
 
 pub use agent::{AgentDescription, AgentHandle, LogLevel, LogLine, RestrictError};
@@ -23,6 +24,7 @@ pub use node::{
     ByteStream, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest, NodeApi, NodeDirectory, Origin, RemoteNodes,
 };
 pub use program::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
+pub use run_output::{ResultError, RunOutput};
 pub use server::{Peer, PendingResult, ServerHandle, ServerStatus};
 
 pub use pannier_state::requests::*;

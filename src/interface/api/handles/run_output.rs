@@ -1,13 +1,6 @@
 //! The output of an ended run, as the server reads it.
 
-/// The beginning of each stream of the task that stands for the run.
-#[derive(Debug, Default)]
-pub struct RunOutput {
-    pub stdout: Vec<u8>,
-    pub stderr: Vec<u8>,
-    pub is_stdout_cut: bool,
-    pub is_stderr_cut: bool,
-}
+pub use pannier_model::run_result::RunOutput;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ResultError {

@@ -8,6 +8,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
+use super::{ResultError, RunOutput};
 use pannier_history::{Collected, Query};
 use pannier_model::auth_method::AuthMethod;
 use pannier_model::boot::RefusedClone;
@@ -118,6 +119,24 @@ pub trait ServerHandle: Send + Sync + 'static {
     /// The default knows no archived runs.
     fn list_runs(&self, query: RunQuery) -> PendingResult<'_, RunPage> {
         std::future::ready(Ok(self.store().load().search_runs(&query).into_page())).boxed()
+    }
+
+    /// [`Self::find_run`] for each of `keys`, which must differ.
+    fn find_runs<'a>(&'a self, keys: &'a [JobKey]) -> BoxFuture<'a, Vec<Result<Option<RunRecord>, ServerError>>> {
+        let state = self.store().load();
+        let found: Vec<_> = keys.iter().map(|key| Ok(state.recent_run(key))).collect();
+        std::future::ready(found).boxed()
+    }
+
+    /// The output of each of these ended runs, from the servers' copies or from the nodes.
+    fn read_outputs<'a>(&'a self, records: &'a [RunRecord]) -> BoxFuture<'a, Vec<Result<RunOutput, ResultError>>> {
+        let outputs: Vec<_> = records.iter().map(|_| Err(ResultError::OnlyInLogs)).collect();
+        std::future::ready(outputs).boxed()
+    }
+
+    /// The result directory as a tar archive. `None` if only the node can tell.
+    fn read_result_files<'a>(&'a self, record: &'a RunRecord) -> BoxFuture<'a, Result<Option<Bytes>, ResultError>> {
+        std::future::ready(Ok(None)).boxed()
     }
 
     /// When it succeeds, the file is on the disks of a quorum.

@@ -21,6 +21,7 @@ use pannier_auth::{Capability, Resource, authorize};
 use pannier_logs::{ContextLine, Instance, Key, Line, Page, Query, Run};
 use pannier_model::{JobKey, NodeId};
 use pannier_state::State;
+use pannier_state::batch_requests::DeleteResultCopies;
 use pannier_util::clock::Timestamp;
 use pannier_util::percent;
 use pannier_wire::log_lines::plain;
@@ -183,5 +184,6 @@ pub async fn delete(call: Call) -> HandlerResult {
     let targets = asked.into_iter().map(|node| (node, format!("/v1/client/logs?node_id={node}&namespace={namespace}&job={job}")));
     nodes::ask(&call, Method::DELETE, targets.collect(), |node, response| missing.extend(response.err().map(|absence| (node, absence))))
         .await;
+    call.api.server.submit(DeleteResultCopies { job: key }).await?;
     call.plain(&LogDeletion { missing_nodes: nodes::describe(&call, &state, &missing) })
 }

@@ -5,7 +5,7 @@ use crate::routes::routes;
 
 routes! {
     Get "/v1/logs" ReadLogs(Any) Server [namespace job allocation group task type node version since until grep text ignore_case field context reverse follow per_page next_token raw buckets runs] -> LogPage = logs::search => "Search the logs of a job's instances and runs during the last eight days";
-    Delete "/v1/logs" OperatorWrite Server [namespace job] -> LogDeletion = logs::delete => "Delete the logs of a job and its runs on all nodes";
+    Delete "/v1/logs" OperatorWrite Leader [namespace job] -> LogDeletion = logs::delete => "Delete the logs of a job and its runs on all nodes";
     Get "/v1/logs/settings" OperatorRead Server [blocking] -> LogSettings = settings::read => "Read where logs are copied and forwarded";
     Put "/v1/logs/copies" OperatorWrite Leader (LogCopiesRequest) -> LogSettings = settings::set_copies => "Switch the copies of logs on a second node on or off";
     Put "/v1/logs/sink/{name}" OperatorWrite Leader (LogSinkRequest) -> LogSink = settings::put_sink => "Add or replace a receiver of logs";

@@ -89,7 +89,7 @@ fn filtered(state: &VisibleState, page: Page<RunRecord>, list: &ListQuery) -> Re
 fn filter_input(run: &Run) -> Value {
     let mut value = serde_json::to_value(run).unwrap_or_default();
     if let Some(fields) = value.as_object_mut() {
-        for name in ["Batch", "Cause", "QueuePosition"] {
+        for name in ["Batch", "Cause", "QueuePosition", "Result"] {
             fields.entry(name).or_insert(Value::Null);
         }
     }

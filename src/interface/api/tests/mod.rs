@@ -18,6 +18,7 @@ mod openapi;
 mod operator;
 mod quotas;
 mod routes;
+mod run_results;
 mod services;
 mod serving;
 mod variables;

@@ -78,7 +78,7 @@ async fn a_follower_gets_each_run_once_when_it_ends() {
 async fn a_run_without_a_record_has_a_line_that_says_so() {
     let world = with_sweep();
     end(&world, "sweep/0");
-    world.apply(Command::ArchiveRuns { writes: Vec::new(), through: u64::MAX });
+    world.apply(Command::ArchiveRuns { writes: Vec::new(), through: u64::MAX, kept: Vec::new() });
     let text = world.get("/v1/batch/b/results").await.text;
     assert_eq!(summary(&text), [" cancelled", "sweep/1 queued", "sweep/2 queued"]);
     assert!(text.lines().next().unwrap().contains("has expired"));

@@ -26,6 +26,16 @@ impl VisibleState {
         run::Batch { lost_results, unplaceable: self.state.has_unplaceable_runs(batch), ..run::Batch::from(batch) }
     }
 
+    /// For a batch from [`Self::batch`] or [`Self::batches`].
+    pub fn count_lost_results(&self, batch: &Batch) -> u32 {
+        self.state.lost_results(batch)
+    }
+
+    /// Whether a waiting run of such a batch fits no node.
+    pub fn is_batch_unplaceable(&self, batch: &Batch) -> bool {
+        self.state.has_unplaceable_runs(batch)
+    }
+
     /// All runs of a periodic or parameterized job, also the collected ones.
     pub fn run_counts(&self, parent: &JobKey) -> Option<RunCounts> {
         self.state.parent_runs(parent).filter(|_| self.reads_job(parent)).map(|runs| runs.counts)
@@ -77,6 +87,9 @@ impl VisibleState {
             return Run { id: run.id, namespace: run.namespace, status: run.status, ..Run::default() };
         }
         run.result_lost = self.state.is_result_lost(record);
+        if let Some((shown, kept)) = run.result.as_mut().zip(record.result.as_ref()) {
+            shown.is_on_servers = self.state.has_whole_copy(kept);
+        }
         run.unplaceable = record.status == RunStatus::Queued && self.state.is_unplaceable(&record.key);
         if let Some((shown, item)) = run.batch.as_mut().zip(record.spec.batch.as_ref()) {
             let newest = self.state.batch_position(&record.key.namespace, item);

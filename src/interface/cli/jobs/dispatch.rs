@@ -110,6 +110,7 @@ impl DispatchArgs {
             priority: self.priority.unwrap_or(0),
             idempotency_token: self.idempotency_token.unwrap_or_default(),
             inputs: dispatch_inputs::upload(&client, &self.input).await?,
+            ..JobDispatchRequest::default()
         };
         let response = client.dispatch_job(&id, &request).await?;
         if self.ui {

@@ -152,6 +152,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         WindowsMissed,
         PortBlocked,
         OpenToLocalUsers,
+        StartsFailing,
     ]
     .map(ConditionKind::name);
     let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance, DataUnprotected].map(ConditionKind::name);

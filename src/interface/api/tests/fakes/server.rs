@@ -88,6 +88,7 @@ impl FakeServer {
             Operation::StartBatch(_, responder) => responder.send(Ok(Default::default())),
             Operation::CancelBatch(..) | Operation::RetryBatch(..) => return Err(ServerError::NotFound("batch not found".into())),
             Operation::DeleteBatch(..) => return Err(ServerError::NotFound("batch not found".into())),
+            Operation::DeleteResultCopies(_, responder) => responder.send(0),
             Operation::DeleteRun(..) => return Err(ServerError::NotFound("run not found".into())),
             Operation::StopAllocation(request, responder) => {
                 let transitions = vec![(request.id, DesiredTransition { reschedule: true, ..Default::default() })];
