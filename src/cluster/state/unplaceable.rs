@@ -15,10 +15,15 @@ impl State {
         if let Some(job) = self.job(key) {
             return !job.stop && marked.range((key.clone(), EvalId(0))..=(key.clone(), EvalId(u128::MAX))).next().is_some();
         }
-        let Some(waiting) = self.job_of_waiting_run(key) else { return false };
-        let Some(batch) = waiting.batch_item().and_then(|item| self.batch(&key.namespace, &item.batch)) else { return false };
+        self.unplaceable_job_like(key).is_some()
+    }
+
+    /// For a run without a job: an unplaceable job of its batch that has the same template.
+    pub fn unplaceable_job_like(&self, key: &JobKey) -> Option<&Job> {
+        let waiting = self.job_of_waiting_run(key)?;
+        let batch = self.batch(&key.namespace, &waiting.batch_item()?.batch)?;
         let template = self.template_of(&waiting);
-        self.unplaceable_jobs(batch).any(|job| self.template_of(job) == template)
+        self.unplaceable_jobs(batch).find(|job| self.template_of(job) == template)
     }
 
     pub fn has_unplaceable_runs(&self, batch: &Batch) -> bool {

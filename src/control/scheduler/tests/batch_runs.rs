@@ -102,7 +102,7 @@ fn a_failed_start_waits_for_the_busy_node_and_uses_no_retry() {
     state.edit(first(&state, &busy).id, |row| row.client_status = AllocClientStatus::Complete);
     run(&mut state, &repeated);
     let repetition = first(&state, &repeated);
-    assert_ne!(repetition.node_id.0, broken);
+    assert_ne!({ repetition.node_id.0 }, broken);
     assert!(repetition.history.previous.is_some() && repetition.history.reschedules.is_empty());
 }
 

@@ -10,7 +10,7 @@ use crate::call::{Call, ENVELOPE, HandlerResult, undecodable};
 use crate::handles::{DispatchInput, DispatchJob, Dispatched, ForcePeriodicJob, ServerError};
 use crate::runs::entries::{read_strictly, take_list};
 use crate::runs::parameters::{dispatch_of, optional_text, require_level};
-use crate::runs::rules;
+use crate::runs::{batches, rules};
 use pannier_config::reading;
 use pannier_model::batch::BatchLimits;
 use pannier_model::{JobKey, Text};
@@ -79,6 +79,7 @@ pub async fn dispatch_batch(call: Call) -> HandlerResult {
     }
     let batch = optional_text(&request.batch_id);
     let limits = BatchLimits { max_running: NonZeroU32::new(request.max_running), max_failures: NonZeroU32::new(request.max_failures) };
+    batches::require_for_limits(&call, &request.batch_id, limits)?;
     let started = call.api.server.submit(DispatchBatch { key, batch, dispatches, refused, limits, submitter: call.submitter() }).await?;
 
     let mut outcomes = started.outcomes.into_iter();

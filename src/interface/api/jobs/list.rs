@@ -9,7 +9,7 @@ use pannier_state::Table;
 use pannier_wire::types::job::JobListStub;
 
 /// The tables with the data of a row. Its counts depend on allocations and evaluations.
-pub const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Evaluations];
+pub const TABLES: [Table; 4] = [Table::Jobs, Table::Allocations, Table::Evaluations, Table::Batches];
 
 /// `meta=true` adds each job's metadata.
 pub async fn list(call: Call) -> HandlerResult {

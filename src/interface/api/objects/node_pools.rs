@@ -137,8 +137,8 @@ async fn jobs(call: Call) -> HandlerResult {
     let name = call.parameter().to_owned();
     let namespace = call.query.namespace();
     let with_meta = call.query.flag("meta", false)?;
-    let [first, second, third] = jobs::list::TABLES;
-    let view = call.view_of_tables(&[first, second, third, Table::Nodes, Table::NodePools]).await?;
+    let [first, second, third, fourth] = jobs::list::TABLES;
+    let view = call.view_of_tables(&[first, second, third, fourth, Table::Nodes, Table::NodePools]).await?;
     handlers::find::<NodePool>(&view.state, &name)?;
     call.rendered(&view, move |state| jobs::list::stubs(state, &namespace, &list, with_meta, |job| *job.node_pool == *name)).await
 }

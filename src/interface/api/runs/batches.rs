@@ -9,7 +9,7 @@ use crate::query::Namespace;
 use crate::{ApiError, page};
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::Text;
-use pannier_model::batch::Batch;
+use pannier_model::batch::{Batch, BatchLimits};
 use pannier_state::batch_requests::{CancelBatch, DeleteBatch, RetryBatch};
 use pannier_state::{State, Table};
 use pannier_wire::types::run::{self, BatchRetryRequest, BatchRetryResponse};
@@ -19,7 +19,8 @@ pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let job = call.query.get("job").map(Text::from);
-    let view = call.view_of_tables(&[Table::Batches]).await?;
+    // `Unplaceable` follows from evaluations, and `LostResults` from nodes.
+    let view = call.view_of_tables(&[Table::Batches, Table::Evaluations, Table::Nodes]).await?;
     if let Namespace::One(name) = &namespace {
         super::require_namespace(view.state.unfiltered(), name)?;
     }
@@ -51,17 +52,32 @@ pub async fn read(call: Call) -> HandlerResult {
     wait::respond(&call, &describe(&call, &batch), batch.has_ended())
 }
 
-/// `PUT /v1/batch/:id/cancel`. A token that has started the batch may cancel it, as long as it may start such runs.
+/// `PUT /v1/batch/:id/cancel`.
 pub async fn cancel(call: Call) -> HandlerResult {
     let batch = find(&call, call.parameter())?;
+    require_for_cancel(&call, &batch)?;
     let submitter = call.submitter();
-    let is_own = submitter.as_deref().is_some_and(|caller| batch.was_submitted_by(caller));
-    if !is_own || require(&call, starting_capability(batch.is_of_images), &batch).is_err() {
-        require(&call, Capability::DeregisterJob, &batch)?;
-    }
     let index = call.api.server.submit(CancelBatch { namespace: batch.parent.namespace.clone(), id: batch.id.clone(), submitter }).await?;
     let batch = find(&call, &batch.id)?;
     call.written(index, &describe(&call, &batch))
+}
+
+/// A token that has started the batch may cancel it, as long as it may start such runs.
+fn require_for_cancel(call: &Call, batch: &Batch) -> Result<(), ApiError> {
+    let is_own = call.submitter().is_some_and(|caller| batch.was_submitted_by(&caller));
+    if is_own && require(call, starting_capability(batch.is_of_images), batch).is_ok() {
+        return Ok(());
+    }
+    require(call, Capability::DeregisterJob, batch)
+}
+
+/// Limits can hold back and cancel the runs that a batch already has, so only who may cancel it can change them.
+pub(crate) fn require_for_limits(call: &Call, id: &str, limits: BatchLimits) -> Result<(), ApiError> {
+    match find(call, id) {
+        Ok(batch) if limits.or(batch.limits) != batch.limits => require_for_cancel(call, &batch),
+        // The server reports an unknown batch.
+        _ => Ok(()),
+    }
 }
 
 /// `PUT /v1/batch/:id/retry`. It needs the same rights as the start of the batch.

@@ -1,6 +1,6 @@
 //! Requests about runs and batches. A run is a batch job, so it has the permissions of that job; a batch has those of its parent.
 
-mod batches;
+pub(crate) mod batches;
 mod ending;
 pub(crate) mod entries;
 pub(crate) mod list;

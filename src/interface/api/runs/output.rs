@@ -11,6 +11,7 @@ use crate::call::{Call, HandlerResult};
 use crate::handles::{ResultError, RunOutput};
 use crate::{ApiError, framing};
 use pannier_auth::{Capability, Resource, authorize};
+use pannier_model::kept_result::KeptResult;
 use pannier_model::run::{RunRecord, RunTask};
 use pannier_model::run_result::{MAX_STREAM_BYTES, OUTPUT_BUDGET};
 use pannier_util::task::OwnedTask;
@@ -24,7 +25,7 @@ pub(super) fn max_bytes(record: &RunRecord) -> u64 {
     if !record.status.has_ended() || node::started_task(record).is_none() {
         return 0;
     }
-    record.result.as_ref().filter(|kept| kept.is_whole()).map_or(OUTPUT_BUDGET, |kept| kept.size())
+    record.result.as_ref().filter(|kept| kept.is_whole()).map_or(OUTPUT_BUDGET, KeptResult::size)
 }
 
 /// Adds the output to each of `runs` that has ended. The outcome is known without it, so missing output does not fail the request.

@@ -73,6 +73,8 @@ fn prepare(call: &Call) -> Result<Prepared, ApiError> {
     let parent = JobKey::new(namespace.clone(), if job.is_empty() { IMAGE_RUNS } else { job.as_str() });
     call.require(batches::starting_capability(job.is_empty()), Resource::Job(&parent))?;
     require_read_for_wait(call, &parent)?;
+    let limits = BatchLimits { max_running: NonZeroU32::new(options.max_running), max_failures: NonZeroU32::new(options.max_failures) };
+    batches::require_for_limits(call, &options.batch_id, limits)?;
 
     let state = call.api.server.store().load();
     let mut templates = Templates::new(call, &state, &namespace, &defaults.request);
@@ -96,7 +98,7 @@ fn prepare(call: &Call) -> Result<Prepared, ApiError> {
         source: if job.is_empty() { RunSource::Images(jobs) } else { RunSource::Job(parent.id) },
         batch: optional_text(&options.batch_id),
         runs,
-        limits: BatchLimits { max_running: NonZeroU32::new(options.max_running), max_failures: NonZeroU32::new(options.max_failures) },
+        limits,
         submitter: call.submitter(),
     };
     Ok(Prepared { start, warnings })

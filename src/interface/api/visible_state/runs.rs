@@ -103,18 +103,19 @@ impl VisibleState {
             } else {
                 "earlier runs of its batch have not started yet"
             };
-            return Run { queue_position: Some(wait.queue_position), message: reason.to_owned(), ..run };
+            let unplaceable = if run.unplaceable { self.state.unplaceable_job_like(&record.key) } else { None };
+            let message = unplaceable.and_then(|job| self.why_job_waits(job)).unwrap_or_else(|| reason.to_owned());
+            return Run { queue_position: Some(wait.queue_position), message, ..run };
         }
-        if let Some(reason) = self.why_run_waits(record) {
+        if let Some(reason) = self.waiting_job(record).and_then(|job| self.why_job_waits(job)) {
             run.message = reason;
         }
         let queue_position = self.waiting_job(record).and_then(|job| self.state.queue_position(job));
         Run { queue_position, ..run }
     }
 
-    /// `None` if the run does not wait, or nothing has held it back yet.
-    fn why_run_waits(&self, record: &RunRecord) -> Option<String> {
-        let job = self.waiting_job(record)?;
+    /// For the job of a queued run. `None` if nothing has held it back yet.
+    fn why_job_waits(&self, job: &Job) -> Option<String> {
         if self.state.is_queued(job) {
             return Some("its job already has as many runs as max_running allows".to_owned());
         }

@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::builder::NonEmptyStringValueParser;
@@ -84,11 +85,15 @@ impl RunArgs {
         let Some((client, request)) = prepared.transpose()? else { return Ok(Exit::Interrupted) };
         let submission = Submission::new(&client, &line_use, request, &lines);
         let Some(batch) = Box::pin(submit(&client, submission, &mut interrupts)).await? else { return Ok(Exit::Interrupted) };
-        if self.detach {
+        let exit = if self.detach {
             print(&batch.id)?;
-            return Ok(Exit::Ok);
-        }
-        Box::pin(self.print_results(&client, &batch, &lines, &mut interrupts)).await
+            Exit::Ok
+        } else {
+            Box::pin(self.print_results(&client, &batch, &lines, &mut interrupts)).await?
+        };
+        let Some(Line { number, .. }) = lines.get(batch.total as usize) else { return Ok(exit) };
+        note(&format!("The batch halted before it had all lines, so a retry leaves out those from line {number} on: run them again"));
+        Ok(if exit == Exit::Interrupted { exit } else { Exit::OfCommand(Exit::ERROR) })
     }
 
     /// Finds the job and uploads the inputs. Returns the client for their namespace, and the request without its runs.
@@ -130,7 +135,7 @@ async fn read_input() -> anyhow::Result<String> {
     text_file::source(&bytes).context("cannot read standard input")
 }
 
-/// Sends all lines. Returns `None` after Ctrl-C. A batch that has got only some of its lines is cancelled.
+/// Sends all lines. Returns `None` after Ctrl-C. A batch that has got only some of its lines is cancelled, unless it has halted.
 async fn submit(client: &Client, mut submission: Submission<'_>, interrupts: &mut Interrupts) -> anyhow::Result<Option<Batch>> {
     let mut started = None;
     while !submission.is_complete() && !interrupts.has_any() {
@@ -140,6 +145,10 @@ async fn submit(client: &Client, mut submission: Submission<'_>, interrupts: &mu
             Some(Ok(batch)) => started = Some(batch),
             Some(Err(error)) => {
                 let Some(batch) = &started else { return Err(error) };
+                let current = interrupts.until_first(Box::pin(client.batch(&batch.id, Duration::ZERO))).await;
+                if let Some(halted) = current.and_then(Result::ok).filter(|current| current.halted) {
+                    return Ok(Some(halted));
+                }
                 cancel(client, batch, interrupts).await;
                 return Err(error.context(format!("only the first {} runs are confirmed", batch.total)));
             }

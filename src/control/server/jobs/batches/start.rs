@@ -35,7 +35,7 @@ impl Server {
                 Ok(started) => return Ok(Ok(started)),
                 Err(Failure::Run(refused)) => return Ok(Err(refused)),
                 Err(Failure::Request(ServerError::Rejected(Rejection::ObjectConflict { .. }))) if conflicts < MAX_CONFLICTS => {
-                    conflicts += 1
+                    conflicts += 1;
                 }
                 Err(Failure::Request(error)) => return Err(error),
             }
