@@ -25,7 +25,9 @@ mod writes;
 pub use container::{Check, Container, ContainerState, Route};
 pub use data_moves::{BlockedRollback, DataDestination, DataMove, blocked_rollback, data_moves, stands_for_bind};
 pub use deployed::{Deployed, DeployedJob, Rollout, StoredVariable, Unplaced};
-pub use plan::{Draft, Neighbour, Note, Plan, PortMove, Refusal, draft, item_with_value, rollback_refusal, writable_binds};
+pub use plan::{
+    Draft, Neighbour, Note, Plan, PortMove, Refusal, draft, has_copy_of_value, item_with_value, rollback_refusal, writable_binds,
+};
 pub use step::{Step, cancel, give_up, is_cancelled_at_sites, needs_steps, rollback_misses_sites, step, wait_for_sites};
 pub use submission::{Change, Files, Recreation, RollbackTarget, Submission, SubmittedJob};
 pub use survey::{Absence, ServiceProgress, survey};

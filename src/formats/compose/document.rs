@@ -118,7 +118,8 @@ fn report_override(name: &str, options: &Options, sources: &Sources) {
     let is_intended = has_named_files || options.environment.contains_key(name);
     if is_release(options) && !is_intended {
         let message = format!("{name} of `.env` differs from the value that the cluster keeps");
-        let help = "remove it from `.env`, or from the cluster with `pannier compose env unset`; \
+        let help = "store the file's values with `pannier compose env set @.env`; \
+            or remove it from `.env`, or from the cluster with `pannier compose env unset`; \
             `pannier compose up --env-file .env` deploys the file's value once";
         sources.error(Place::default(), message, help);
     } else {

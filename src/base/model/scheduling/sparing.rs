@@ -2,6 +2,7 @@
 //! old image would refuse. A release, a single node and a node without its servers all go back by this rule.
 
 use crate::event_cause::EventCause;
+use crate::pushed_image::pinned_id;
 use crate::{Allocation, Job, TaskGroup, Text};
 
 /// An instance of a newer version that has started, and has not failed.
@@ -90,9 +91,30 @@ impl<'a> Run<'a> {
         let is_volume_of = |group: &TaskGroup, source: &str| group.volumes.values().any(|request| *request.source == *source);
         let mut known = self.group.written_data().filter(|source| !is_volume_of(self.group, source) || is_volume_of(old, source));
         // A second writer that only the newer version has proves nothing about the old image.
-        let was_shared = |source: &str| self.job.declared_sharing(source) == Some(true) || earlier.shares_data(old, source);
+        let was_shared = |source: &str| {
+            self.job.declared_sharing(source) == Some(true)
+                || earlier.shares_data(old, source)
+                || self.had_other_build_beside(earlier, old, source)
+        };
         known.any(|source| !(was_shared(source) && self.job.shares_data(self.group, source)))
     }
+
+    /// Whether a group that now has the same built image wrote to the data beside `old`, each with a build of its own. So it is after a
+    /// release of only one of them.
+    fn had_other_build_beside(&self, earlier: &Job, old: &TaskGroup, source: &str) -> bool {
+        let Some(images) = built_images(self.group) else { return false };
+        let is_built_writer = |group: &TaskGroup| {
+            group.count > 0 && !group.run_once && built_images(group).is_some() && group.written_data().any(|written| written == source)
+        };
+        let has_same_images = |other: &TaskGroup| self.job.group(&other.name).and_then(built_images).is_some_and(|own| own == images);
+        let mut others = earlier.groups.iter().filter(|other| other.name != old.name && is_built_writer(other));
+        earlier.declared_sharing(source).is_none() && is_built_writer(old) && others.any(has_same_images)
+    }
+}
+
+/// The IDs of the group's images. `None` unless all were built and pushed to the cluster.
+fn built_images(group: &TaskGroup) -> Option<Vec<&str>> {
+    group.tasks.iter().map(|task| task.image().and_then(pinned_id)).collect()
 }
 
 #[cfg(test)]
@@ -133,6 +155,19 @@ mod tests {
         newer.meta.insert(SHARED_KEY.into(), "/other; /rows".into());
         newer.meta.insert(UNSHARED_KEY.into(), "/uploads".into());
         assert_eq!(spared(&earlier, &newer), ["web", "worker"]);
+    }
+
+    #[test]
+    fn two_builds_that_wrote_together_and_become_one_image_share_their_data() {
+        let built = |id: &str| format!("{}/app:latest@sha256:{id}", crate::pushed_image::REGISTRY);
+        let version = |first: &str, second: &str| job(&[("first", first, "/files"), ("second", second, "/files")]);
+        let (mut hotfix, newer) = (version(&built("2"), &built("1")), version(&built("3"), &built("3")));
+        assert_eq!(spared(&hotfix, &newer), [""; 0]);
+        assert_eq!(spared(&hotfix, &version(&built("3"), &built("1"))), ["first"], "a sidecar with another build");
+        assert_eq!(spared(&version("db:1", "backup:1"), &version("db:2", "db:2")), ["first", "second"]);
+        assert_eq!(spared(&version("db:1", &built("1")), &newer), ["first", "second"]);
+        hotfix.meta.insert(UNSHARED_KEY.into(), "/files".into());
+        assert_eq!(spared(&hotfix, &newer), ["first", "second"]);
     }
 
     #[test]

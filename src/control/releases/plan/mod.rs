@@ -21,7 +21,7 @@ pub use self::live_copies::{Neighbour, writable_binds};
 pub use self::messages::{Note, Refusal};
 pub(crate) use self::orphans::excludes;
 pub use self::rollback::rollback_refusal;
-pub use self::values::item_with_value;
+pub use self::values::{has_copy_of_value, item_with_value};
 use crate::{Change, Deployed, Submission, SubmittedJob, VariableWrite, Writes, edit};
 use pannier_model::project_release::{ProjectRelease, ReleaseCause, ReleasePhase, ServiceChange};
 use pannier_model::variable::Items;

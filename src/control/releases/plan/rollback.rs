@@ -45,7 +45,7 @@ fn previous(deployed: &Deployed) -> Result<&ProjectRelease, Refusal> {
     // Someone who has seen a release fail may not know that it was undone, and does not want to go back twice.
     let undone = deployed.latest().filter(|latest| latest.rollback.as_ref().is_some_and(|rollback| !rollback.jobs.is_empty()));
     if let Some(latest) = undone.filter(|_| deployed.is_released()) {
-        return Err(Refusal::AlreadyBack(latest.number));
+        return Err(refusal_after_rollback(latest));
     }
     let previous = deployed.previous().ok_or(Refusal::NoPreviousRelease)?;
     let (_, jobs) = of_release(deployed, previous)?;
@@ -59,6 +59,16 @@ fn previous(deployed: &Deployed) -> Result<&ProjectRelease, Refusal> {
     match spared.find(gets_old_image).cloned().or_else(|| kept_at_sites(deployed, &jobs)) {
         Some(service) => Err(Refusal::Spared { service, release: previous.number }),
         None => Ok(previous),
+    }
+}
+
+/// The project has not gone back while a service is spared.
+fn refusal_after_rollback(undone: &ProjectRelease) -> Refusal {
+    let spared = undone.rollback.as_ref().and_then(|rollback| rollback.spared.first());
+    match (spared, undone.base.release) {
+        (None, _) => Refusal::AlreadyBack(undone.number),
+        (Some(service), Some(release)) => Refusal::Spared { service: service.clone(), release },
+        (Some(_), None) => Refusal::NoPreviousRelease,
     }
 }
 

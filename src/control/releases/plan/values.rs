@@ -65,17 +65,40 @@ pub fn item_with_value(items: &Items, stored: &Items, name: &str) -> Option<Stri
     (items.get(name)? == stored.get(name)?).then(|| name.to_owned())
 }
 
+/// Whether a service's variable has a `stored` value in another item, as files that took it from `.env` leave it. A value that could be
+/// there by chance does not count.
+pub fn has_copy_of_value(items: &Items, stored: &Items, value: &str) -> bool {
+    let mut others =
+        items.iter().filter(|(item, text)| stored.get(*item) != Some(*text) && stored.keys().all(|name| value_item(name) != **item));
+    is_distinctive(value) && others.any(|(_, text)| text.contains(value))
+}
+
 /// Whether the project also has the value where only its files can change it, such as in a config.
 fn has_other_use(deployed: &Deployed, stored: &Items, value: &str) -> bool {
     if !is_distinctive(value) {
         return false;
     }
     let own_path = values_path(&deployed.key.id);
-    let of_services = deployed.variables.iter().filter(|(path, _)| ***path != *own_path).flat_map(|(_, variable)| &variable.items);
-    let mut others =
-        of_services.filter(|(item, text)| stored.get(*item) != Some(*text) && stored.keys().all(|name| value_item(name) != **item));
+    let mut of_services = deployed.variables.iter().filter(|(path, _)| ***path != *own_path);
     // The debug form has all texts of a group, escaped alike.
     let quoted = format!("{value:?}");
     let escaped = &quoted[1..quoted.len() - 1];
-    others.any(|(_, text)| text.contains(value)) || deployed.services().any(|group| format!("{group:?}").contains(escaped))
+    of_services.any(|(_, variable)| has_copy_of_value(&variable.items, stored, value))
+        || deployed.services().any(|group| format!("{group:?}").contains(escaped))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Items, has_copy_of_value};
+
+    #[test]
+    fn only_a_distinctive_value_under_another_name_is_a_copy() {
+        let is_copy = |item: &str, value: &str| {
+            let items = |name: &str| Items::from([(name.to_owned(), value.to_owned())]);
+            has_copy_of_value(&items(item), &items("DB_PASSWORD"), value)
+        };
+        assert!(is_copy("POSTGRES_PASSWORD", "s3cretPassw0rd"));
+        assert!(!is_copy("project_DB_PASSWORD", "s3cretPassw0rd"));
+        assert!(!is_copy("POSTGRES_USER", "postgres"));
+    }
 }

@@ -67,6 +67,7 @@ fn a_new_image_on_data_is_spared_until_it_fails_itself() {
     assert_eq!(world.images(), ["cache:1", "db:2", "web:1"]);
     assert_eq!(world.container("db").id, database);
     assert!(rollback(&world).spared.contains("db"));
+    assert_eq!(crate::rollback_refusal(&world.deployed), Some(crate::Refusal::Spared { service: "db".into(), release: 1 }));
 
     assert_eq!(world.phase_after_crashes("db"), GoingBack);
     assert_eq!(world.phase_after(2), RolledBack);

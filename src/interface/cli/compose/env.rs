@@ -128,6 +128,16 @@ impl Stored {
             && self.session.client.job(&any).await.is_err_and(|error| error.is_denied())
     }
 
+    /// The [`Self::users`], and the services that have got the same value from `.env` under another name.
+    fn holders(&self, name: &str, value: &str) -> Vec<&str> {
+        let has_value = |variable: &&Variable| {
+            pannier_releases::item_with_value(&variable.items, &self.items, name).is_some()
+                || pannier_releases::has_copy_of_value(&variable.items, &self.items, value)
+        };
+        self.of_services.iter().filter(has_value).map(service_of).collect()
+    }
+
+    /// The services that can get a new value without the files.
     fn users(&self, name: &str) -> Vec<&str> {
         self.of_services
             .iter()
@@ -258,8 +268,11 @@ struct Listed<'a> {
 impl ListArgs {
     async fn run(self) -> anyhow::Result<()> {
         let stored = Stored::find(&self.location).await?;
-        let rows =
-            stored.items.iter().map(|(name, value)| Listed { name, services: stored.users(name), value: self.values.then_some(value) });
+        let rows = stored.items.iter().map(|(name, value)| Listed {
+            name,
+            services: stored.holders(name, value),
+            value: self.values.then_some(value),
+        });
         let (rows, mut table): (Vec<_>, _) = (rows.collect(), Table::new(["Name", "Services"]));
         rows.iter().for_each(|row| table.row([row.name.into(), row.services.join(",").into()]));
         if self.values {

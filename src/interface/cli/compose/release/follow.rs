@@ -331,6 +331,13 @@ impl Follower<'_> {
         for service in &rollback.spared {
             text += &format!("\nThe service {service:?} keeps its new version, because its new image may have upgraded its data.");
         }
+        if !rollback.spared.is_empty() {
+            let number = rollback.release.map_or_else(|| "NUMBER".to_owned(), |number| number.to_string());
+            text += &format!(
+                "\n`pannier compose rollback {number}` takes that back, too. If two versions may use a volume at once, unlike that of a \
+                 database, give it `x-pannier: {{shared: true}}`."
+            );
+        }
         Some(text)
     }
 }
