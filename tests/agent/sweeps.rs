@@ -10,6 +10,8 @@ use pannier_kit::scripts::{CONTAINER, Script, import_image};
 use pannier_kit::{TestAgent, crash, program};
 use serde_json::{Value, json};
 
+use crate::access::start_server;
+
 const IMAGE: &str = "example/shell:1";
 
 /// Starts an agent with the job `sweep`. Its script gets the parameter `N`, and runs in the directory of the test.
@@ -219,6 +221,25 @@ fn a_batch_runs_one_at_a_time_halts_and_is_retried() {
 }
 
 #[test]
+fn a_known_token_gives_no_right_to_change_the_limits_of_a_batch() {
+    let (mut agent, _) = start_server();
+    let job = Script { driver: "raw_exec", ..CONTAINER }.job("sweep", "true");
+    agent.run_job(&job.replacen("group \"g\"", "datacenters = [\"nowhere\"]\nparameterized {}\ngroup \"g\"", 1));
+    let entries = json!([{"IdempotencyToken": "first"}]);
+    let request = |limit: u32| json!({"Defaults": {"Job": "sweep"}, "Runs": entries, "MaxRunning": limit});
+    let id = start(&agent, &request(2));
+    let rules = "namespace \"default\" {\n capabilities = [\"dispatch-job\", \"read-job\"]\n}";
+    agent.put("/v1/acl/policy/dispatcher", &json!({"Name": "dispatcher", "Rules": rules}));
+    agent.token = text(&agent.put("/v1/acl/token", &json!({"Policies": ["dispatcher"]}))["SecretID"]).to_owned();
+
+    assert_eq!(send(&agent, "POST", "/v1/batches", &request(1).to_string()).0, 403);
+    let dispatches = json!({"Dispatches": entries, "MaxRunning": 1});
+    assert_eq!(send(&agent, "PUT", "/v1/job/sweep/dispatch/batch", &dispatches.to_string()).0, 403);
+    assert_eq!(agent.get(&format!("/v1/batch/{id}"))["MaxRunning"], 2);
+    assert_eq!(start(&agent, &request(2)), id);
+}
+
+#[test]
 fn results_and_output_are_followed_while_runs_go_on() {
     let agent = agent_with_job("echo began; until test -e $N; do sleep 0.05; done; echo $N");
     create(&agent, "fast");
@@ -293,6 +314,20 @@ fn the_command_prints_in_the_order_of_its_input_and_reports_a_failure() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "out-3\nout-4\n");
     assert!(String::from_utf8_lossy(&output.stderr).contains("err-3"), "{output:?}");
+}
+
+#[test]
+fn output_that_is_not_utf_8_arrives_unchanged() {
+    let agent = agent_with_job("cat $N");
+    fs::write(agent.dir.path().join("binary"), b"a\xff\x00").unwrap();
+    fs::write(agent.dir.path().join("text"), "b\n").unwrap();
+    let output = batch_run(&agent, &["-job", "sweep"], "N=binary\nN=text\n");
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    assert_eq!(output.stdout, b"a\xff\x00b\n");
+
+    let runs = results(&agent, text(&agent.get("/v1/batches")[0]["ID"]));
+    assert_eq!(runs[0]["StdoutBase64"], "Yf8A");
+    assert_eq!(runs[1].get("StdoutBase64"), None);
 }
 
 #[test]

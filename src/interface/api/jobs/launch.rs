@@ -79,7 +79,8 @@ pub async fn dispatch_batch(call: Call) -> HandlerResult {
     }
     let batch = optional_text(&request.batch_id);
     let limits = BatchLimits { max_running: NonZeroU32::new(request.max_running), max_failures: NonZeroU32::new(request.max_failures) };
-    batches::require_for_limits(&call, &request.batch_id, limits)?;
+    let tokens = dispatches.iter().filter_map(|input| input.idempotency_token.as_ref());
+    batches::require_for_limits(&call, &key, batch.as_ref(), tokens, limits)?;
     let started = call.api.server.submit(DispatchBatch { key, batch, dispatches, refused, limits, submitter: call.submitter() }).await?;
 
     let mut outcomes = started.outcomes.into_iter();

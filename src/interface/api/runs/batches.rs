@@ -1,5 +1,6 @@
 //! Requests about batches. `start_batch` and `jobs::launch` start them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::wait;
@@ -8,8 +9,8 @@ use crate::jobs::admission;
 use crate::query::Namespace;
 use crate::{ApiError, page};
 use pannier_auth::{Capability, Resource, authorize};
-use pannier_model::Text;
 use pannier_model::batch::{Batch, BatchLimits};
+use pannier_model::{JobKey, Text};
 use pannier_state::batch_requests::{CancelBatch, DeleteBatch, RetryBatch};
 use pannier_state::{State, Table};
 use pannier_wire::types::run::{self, BatchRetryRequest, BatchRetryResponse};
@@ -72,12 +73,29 @@ fn require_for_cancel(call: &Call, batch: &Batch) -> Result<(), ApiError> {
 }
 
 /// Limits can hold back and cancel the runs that a batch already has, so only who may cancel it can change them.
-pub(crate) fn require_for_limits(call: &Call, id: &str, limits: BatchLimits) -> Result<(), ApiError> {
-    match find(call, id) {
-        Ok(batch) if limits.or(batch.limits) != batch.limits => require_for_cancel(call, &batch),
-        // The server reports an unknown batch.
-        _ => Ok(()),
+/// A request without `id` may join each batch that has one of its `tokens`.
+pub(crate) fn require_for_limits<'a>(
+    call: &Call,
+    parent: &JobKey,
+    id: Option<&Text>,
+    tokens: impl Iterator<Item = &'a Text>,
+    limits: BatchLimits,
+) -> Result<(), ApiError> {
+    if limits == BatchLimits::default() {
+        return Ok(());
     }
+    let state = call.api.server.store().load();
+    let ids: BTreeSet<Text> = match id {
+        Some(id) => BTreeSet::from([Text::clone(id)]),
+        None => tokens.filter_map(|token| state.run_with_token(parent, token)?.batch).collect(),
+    };
+    // The server reports an unknown batch.
+    for batch in ids.iter().filter_map(|id| state.batch(&parent.namespace, id)) {
+        if limits.or(batch.limits) != batch.limits {
+            require_for_cancel(call, batch)?;
+        }
+    }
+    Ok(())
 }
 
 /// `PUT /v1/batch/:id/retry`. It needs the same rights as the start of the batch.

@@ -47,12 +47,27 @@ pub(super) async fn add(call: &Call, records: &[RunRecord], runs: &mut [Run]) {
     for (run, output) in readable_runs.into_iter().zip(outputs) {
         match output {
             Ok(output) => {
-                run.stdout = Some(String::from_utf8_lossy(&output.stdout).into_owned());
-                run.stderr = Some(String::from_utf8_lossy(&output.stderr).into_owned());
+                let (stdout, exact_stdout) = text_and_bytes(output.stdout);
+                let (stderr, exact_stderr) = text_and_bytes(output.stderr);
+                run.stdout = Some(stdout);
+                run.stderr = Some(stderr);
+                run.stdout_base64 = exact_stdout;
+                run.stderr_base64 = exact_stderr;
                 run.stdout_truncated = output.is_stdout_cut;
                 run.stderr_truncated = output.is_stderr_cut;
             }
             Err(error) => run.output_error = Some(error.message),
+        }
+    }
+}
+
+/// The bytes are empty unless the text differs from them.
+fn text_and_bytes(stream: Vec<u8>) -> (String, Vec<u8>) {
+    match String::from_utf8(stream) {
+        Ok(text) => (text, Vec::new()),
+        Err(error) => {
+            let bytes = error.into_bytes();
+            (String::from_utf8_lossy(&bytes).into_owned(), bytes)
         }
     }
 }

@@ -73,8 +73,6 @@ fn prepare(call: &Call) -> Result<Prepared, ApiError> {
     let parent = JobKey::new(namespace.clone(), if job.is_empty() { IMAGE_RUNS } else { job.as_str() });
     call.require(batches::starting_capability(job.is_empty()), Resource::Job(&parent))?;
     require_read_for_wait(call, &parent)?;
-    let limits = BatchLimits { max_running: NonZeroU32::new(options.max_running), max_failures: NonZeroU32::new(options.max_failures) };
-    batches::require_for_limits(call, &options.batch_id, limits)?;
 
     let state = call.api.server.store().load();
     let mut templates = Templates::new(call, &state, &namespace, &defaults.request);
@@ -92,11 +90,15 @@ fn prepare(call: &Call) -> Result<Prepared, ApiError> {
     for (ordinal, entry) in entries.into_iter().enumerate() {
         runs.push(run_of(entry).map_err(|error| in_run(ordinal, error))?);
     }
+    let batch = optional_text(&options.batch_id);
+    let limits = BatchLimits { max_running: NonZeroU32::new(options.max_running), max_failures: NonZeroU32::new(options.max_failures) };
+    let tokens = runs.iter().filter_map(|run| run.idempotency_token.as_ref());
+    batches::require_for_limits(call, &parent, batch.as_ref(), tokens, limits)?;
     let Templates { jobs, warnings, .. } = templates;
     let start = StartBatch {
         namespace: parent.namespace,
         source: if job.is_empty() { RunSource::Images(jobs) } else { RunSource::Job(parent.id) },
-        batch: optional_text(&options.batch_id),
+        batch,
         runs,
         limits,
         submitter: call.submitter(),

@@ -12,16 +12,16 @@ static IS_LINE_OPEN: AtomicBool = AtomicBool::new(false);
 ///
 /// # Errors
 /// When one of them cannot be written.
-pub fn print_output(stdout: &str, stderr: &str) -> io::Result<()> {
+pub fn print_output(stdout: &[u8], stderr: &[u8]) -> io::Result<()> {
     if !stdout.is_empty() {
-        output::print_bytes(stdout.as_bytes())?;
+        output::print_bytes(stdout)?;
         if io::stdout().is_terminal() {
-            IS_LINE_OPEN.store(!stdout.ends_with('\n'), Ordering::Relaxed);
+            IS_LINE_OPEN.store(!stdout.ends_with(b"\n"), Ordering::Relaxed);
         }
     }
     if !stderr.is_empty() {
-        io::stderr().write_all(stderr.as_bytes())?;
-        IS_LINE_OPEN.store(!stderr.ends_with('\n'), Ordering::Relaxed);
+        io::stderr().write_all(stderr)?;
+        IS_LINE_OPEN.store(!stderr.ends_with(b"\n"), Ordering::Relaxed);
     }
     Ok(())
 }

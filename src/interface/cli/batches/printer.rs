@@ -45,7 +45,6 @@ pub struct Printer<'a> {
     /// By position. Empty if this command has not started the batch.
     lines: &'a [Line<'a>],
     pub tally: Tally,
-    has_warned_of_binary_output: bool,
 }
 
 impl OutputFlags {
@@ -78,7 +77,7 @@ impl Tally {
 
 impl<'a> Printer<'a> {
     pub fn new(client: &'a Client, flags: &'a OutputFlags, lines: &'a [Line<'a>]) -> Self {
-        Self { client, flags, lines, tally: Tally::default(), has_warned_of_binary_output: false }
+        Self { client, flags, lines, tally: Tally::default() }
     }
 
     /// # Errors
@@ -86,18 +85,15 @@ impl<'a> Printer<'a> {
     pub async fn print(&mut self, position: u32, run: &Run) -> anyhow::Result<()> {
         self.tally.unfinished += u32::from(is_unfinished(run));
         self.tally.unsuccessful += u32::from(!is_unfinished(run) && run.status != RunStatus::Succeeded);
-        let stdout = run.stdout.as_deref().unwrap_or_default();
         if self.flags.json {
             print(&serde_json::to_string(run)?)?;
         } else {
-            console::print_output(stdout, run.stderr.as_deref().unwrap_or_default())?;
+            let stdout = exact_bytes(run.stdout.as_deref(), &run.stdout_base64);
+            let stderr = exact_bytes(run.stderr.as_deref(), &run.stderr_base64);
+            console::print_output(stdout, stderr)?;
         }
         if is_unfinished(run) {
             return Ok(());
-        }
-        if !self.has_warned_of_binary_output && stdout.contains(char::REPLACEMENT_CHARACTER) {
-            self.has_warned_of_binary_output = true;
-            note("Warning: bytes that are not UTF-8 are replaced in the output; write binary results to $PANNIER_RESULT_DIR");
         }
         let mut gaps: Vec<String> = missing_output(run).into_iter().collect();
         if let Err(error) = self.save_files(position, run).await {
@@ -111,7 +107,7 @@ impl<'a> Printer<'a> {
     }
 
     async fn save_files(&self, position: u32, run: &Run) -> anyhow::Result<()> {
-        let Some(parent) = self.flags.download.as_ref().filter(|_| has_result(run)) else { return Ok(()) };
+        let Some(parent) = self.flags.download.as_ref().filter(|_| has_record(run) && has_result(run)) else { return Ok(()) };
         let directory = parent.join(position.to_string());
         let saved = Box::pin(result::download_all(self.client, run, &directory)).await;
         saved.with_context(|| format!("cannot save its files in {}", directory.display()))
@@ -122,9 +118,19 @@ pub fn is_unfinished(run: &Run) -> bool {
     matches!(run.status, RunStatus::Queued | RunStatus::Running)
 }
 
-/// A run that failed or was cancelled before its start has no output and no files.
+/// A stream has `bytes` only if it is not UTF-8.
+fn exact_bytes<'a>(text: Option<&'a str>, bytes: &'a [u8]) -> &'a [u8] {
+    if bytes.is_empty() { text.unwrap_or_default().as_bytes() } else { bytes }
+}
+
+/// Without its record, a run has only the outcome that its batch knows.
+fn has_record(run: &Run) -> bool {
+    !run.submitted_at.is_empty()
+}
+
+/// A run that failed or was cancelled before its start has no output and no files. Only its record can tell that.
 fn has_result(run: &Run) -> bool {
-    run.started_at.is_some() || !matches!(run.status, RunStatus::Failed | RunStatus::Cancelled)
+    !has_record(run) || run.started_at.is_some() || !matches!(run.status, RunStatus::Failed | RunStatus::Cancelled)
 }
 
 /// Such as `line 3 (a.txt)`, or `position 2 (a.txt)` if the input is not known.
@@ -187,7 +193,9 @@ mod tests {
     fn output_is_missing_only_if_there_can_be_some() {
         assert!(missing_output(&run(json!({"Status": "succeeded", "OutputError": "its node is down"}))).is_some());
         assert!(missing_output(&run(json!({"Status": "succeeded", "StdoutTruncated": true}))).is_some());
-        assert!(missing_output(&run(json!({"Status": "cancelled", "OutputError": "it never started"}))).is_none());
+        assert!(missing_output(&run(json!({"Status": "failed", "OutputError": "its record has expired"}))).is_some());
+        let never_started = json!({"Status": "cancelled", "SubmittedAt": "2026-01-01T00:00:00Z", "OutputError": "it never started"});
+        assert!(missing_output(&run(never_started)).is_none());
     }
 
     #[test]

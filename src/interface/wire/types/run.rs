@@ -143,6 +143,14 @@ pub struct Run {
     pub stdout: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stderr: Option<String>,
+    /// The exact bytes of `Stdout`. Missing if they are UTF-8.
+    #[cfg_attr(feature = "schema", schemars(with = "String", extend("contentEncoding" = "base64", "format" = "byte")))]
+    #[serde(with = "crate::types::base64_bytes", skip_serializing_if = "is_default")]
+    pub stdout_base64: Vec<u8>,
+    /// The same for `Stderr`.
+    #[cfg_attr(feature = "schema", schemars(with = "String", extend("contentEncoding" = "base64", "format" = "byte")))]
+    #[serde(with = "crate::types::base64_bytes", skip_serializing_if = "is_default")]
+    pub stderr_base64: Vec<u8>,
     /// `Stdout` is only a part of the log.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stdout_truncated: bool,
