@@ -30,8 +30,16 @@ fn deploy(agent: &TestAgent, project: &str, file: &str, expected: u16) -> Value 
 }
 
 fn deploy_token(agent: &TestAgent) -> String {
+    token_with(agent, &[])
+}
+
+fn token_with(agent: &TestAgent, flags: &[&str]) -> String {
     let mut command = std::process::Command::new(program());
-    command.args(["acl", "token", "create", "-deploy", "shop"]).env("NOMAD_ADDR", agent.address()).env("NOMAD_TOKEN", &agent.token);
+    command
+        .args(["acl", "token", "create", "-deploy", "shop"])
+        .args(flags)
+        .env("NOMAD_ADDR", agent.address())
+        .env("NOMAD_TOKEN", &agent.token);
     let text = String::from_utf8(crash::output(&mut command).stdout).expect("UTF-8");
     text.lines().find_map(|line| line.strip_prefix("Secret ID")?.split_whitespace().last()).expect("a secret").to_owned()
 }
@@ -70,6 +78,40 @@ fn a_deploy_token_reaches_its_project_and_no_neighbour() {
     };
     assert_eq!(["shop-web", "shop-files-site1a2b"].map(may_push), [true; 2]);
     assert_eq!(["shop-tools:2", "shop-admin-web", "shop-inc/app", "postgres"].map(may_push), [false; 4]);
+}
+
+#[test]
+fn a_deploy_token_with_exec_has_the_commands_of_its_project() {
+    let mut agent = crate::acl::start();
+    for project in ["shop", "shop-run-x", "shop2"] {
+        deploy(&agent, project, WEB, 200);
+    }
+    let register = |agent: &TestAgent, id: &str, project: &str, expected: u16| {
+        let task = json!({"Name": "web", "Driver": "docker", "Config": {"image": "shop-web"}});
+        let group = json!({"Name": "web", "Count": 0, "Networks": [{"Mode": "bridge"}], "Tasks": [task]});
+        let job = json!({"ID": id, "Type": "batch", "Meta": {"compose_one_off": project}, "TaskGroups": [group]});
+        send(agent, "PUT", "/v1/jobs", &json!({"Job": job}).to_string(), expected);
+    };
+    let with_exec = token_with(&agent, &["-allow", "alloc-exec"]);
+    agent.token = deploy_token(&agent);
+    register(&agent, "shop-run-1", "shop", 403);
+    assert_eq!(agent.get("/v1/acl/explain?capability=alloc-lifecycle&job=shop")["Allowed"], true);
+
+    agent.token = with_exec;
+    for (id, project) in
+        [("shop-run-x", "shop"), ("shop-run-x-run-1", "shop"), ("shop-run-x-run-1", "shop-run-x"), ("shop2-run-1", "shop2")]
+    {
+        register(&agent, id, project, 403);
+    }
+    let variable = "/v1/var/nomad/jobs/shop-run-1/web";
+    send(&agent, "GET", variable, "", 403);
+    register(&agent, "shop-run-1", "shop", 200);
+    agent.put(variable, &json!({"Items": {"key": "own"}}));
+    send(&agent, "DELETE", variable, "", 204);
+    send(&agent, "DELETE", "/v1/job/shop-run-1?purge=true", "", 200);
+    for path in ["/v1/job/shop", "/v1/job/shop-run-x", "/v1/var/nomad/jobs/shop/web"] {
+        send(&agent, "DELETE", path, "", 403);
+    }
 }
 
 #[test]

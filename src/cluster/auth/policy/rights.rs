@@ -16,6 +16,8 @@ pub struct Rights {
     sets: [RuleSet; Kind::COUNT],
     /// The jobs to which the rules for their Compose project apply, each with the name of that project.
     project_jobs: BTreeMap<JobKey, Text>,
+    /// Those among them that exist for one command.
+    command_jobs: BTreeSet<JobKey>,
 }
 
 /// A decision with its reason.
@@ -128,6 +130,12 @@ impl Rights {
         }
     }
 
+    /// Like [`Self::add_project_job`], for the job of a `compose run`. Whoever may start it may also end it, and delete its variables.
+    pub fn add_command_job(&mut self, job: JobKey, project: Text) {
+        self.command_jobs.insert(job.clone());
+        self.add_project_job(job, project);
+    }
+
     pub fn allows(&self, capability: Capability, resource: Resource<'_>) -> bool {
         self.decide(capability, resource).0
     }
@@ -162,13 +170,17 @@ impl Rights {
         match resource {
             Resource::Job(key) | Resource::Allocation { job: Some(key), .. } => {
                 let project = JobKey::new(key.namespace.clone(), project_of(&key.namespace, submitted_id(&key.id))?.clone());
-                Some(self.of_resource(capability, Resource::Job(&project)))
+                let ends_job = matches!(capability, Capability::DeregisterJob | Capability::PurgeJob | Capability::AllocLifecycle);
+                let needed = if ends_job && self.command_jobs.contains(key) { Capability::AllocExec } else { capability };
+                Some(self.of_resource(needed, Resource::Job(&project)))
             }
             Resource::Variable { namespace, path } => {
                 let below = path.strip_prefix("nomad/jobs/")?;
                 let (id, rest) = below.split_at(below.find('/').unwrap_or(below.len()));
                 let path = format!("nomad/jobs/{}{rest}", project_of(namespace, id)?);
-                Some(self.of_resource(capability, Resource::Variable { namespace, path: &path }))
+                let cleans_up = capability == Capability::VariablesDestroy && self.command_jobs.contains(&JobKey::new(namespace, id));
+                let needed = if cleans_up { Capability::VariablesWrite } else { capability };
+                Some(self.of_resource(needed, Resource::Variable { namespace, path: &path }))
             }
             _ => None,
         }

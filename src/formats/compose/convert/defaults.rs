@@ -26,7 +26,9 @@ pub fn warn_of_legacy(context: &Context<'_>, extension: &Fields<'_>) {
     if differences.is_empty() && !awaits_upgrade {
         return;
     }
-    let mut message = "the project has the defaults of pannier before 0.17".to_owned();
+    let knows_cluster = context.options.target.is_of_cluster || context.options.confinement.is_some();
+    let subject = if knows_cluster { "the project has" } else { "this command asks no cluster, so its output (not `compose up`) assumes" };
+    let mut message = format!("{subject} the defaults of pannier before 0.17");
     if awaits_upgrade {
         message += ", because some agents have not been upgraded";
     }

@@ -9,8 +9,9 @@ use crate::ApiError;
 use crate::budget::Budget;
 use crate::call::Call;
 use crate::jobs::admission;
+use crate::projects::ownership;
 use crate::router::is_own_client;
-use pannier_auth::{Capability, Resource};
+use pannier_auth::{Capability, Resource, authorize};
 use pannier_jobspec::diff::Updates;
 pub use pannier_jobspec::json::shape::names_node_pool;
 use pannier_jobspec::{Diagnostic, Severity, VariableFile, VariableSources, meta_notation};
@@ -148,13 +149,16 @@ pub fn from_request(call: &Call, capability: Capability, mut value: Value) -> Re
 pub fn checked(call: &Call, state: &State, capability: Capability, value: Value) -> Result<Parsed, ApiError> {
     let has_pool = names_node_pool(&value);
     let mut parsed = from_value(value).map_err(|problems| ApiError::bad_request(problems.join("\n")))?;
-    call.require(capability, Resource::Job(&parsed.job.key))?;
+    let principal = ownership::with_new_command(state, call.principal.clone(), &parsed.job);
+    if !authorize(&principal, capability, Resource::Job(&parsed.job.key)) {
+        return Err(ApiError::denied(capability, Resource::Job(&parsed.job.key)));
+    }
     // The tasks of a child have the identity of its parent, and can read its variables.
     if let Some(parent) = &parsed.job.parent_id {
         call.require(capability, Resource::Job(&JobKey { namespace: parsed.job.key.namespace.clone(), id: parent.clone() }))?;
     }
     parsed.warnings.extend(admission::complete(call, state, &mut parsed.job, has_pool)?);
-    parsed.warnings.extend(admission::check(call, &call.principal, state, &parsed.job)?);
+    parsed.warnings.extend(admission::check(call, &principal, state, &parsed.job)?);
     Ok(parsed)
 }
 

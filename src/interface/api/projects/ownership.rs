@@ -2,6 +2,7 @@
 //!
 //! A name alone proves nothing, because `shop-run-x` and `shop_eu_data` may belong to others than `shop`. The state decides.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::images::claims::is_given;
@@ -21,31 +22,71 @@ pub fn with_project_jobs(state: &State, mut principal: Principal) -> Principal {
             for job in state.jobs_of_project(&project).into_iter().filter(|job| job.key != project) {
                 Arc::make_mut(client).rights.add_project_job(job.key.clone(), project.id.clone());
             }
+            if may_run_commands(&client.rights, &project) {
+                for job in commands_of(state, &project) {
+                    Arc::make_mut(client).rights.add_command_job(job.key.clone(), project.id.clone());
+                }
+            }
         }
     }
     principal
 }
 
-/// The same for a submitted job whose id is free. Variables under that id could be the secrets of a job that is yet to come.
+fn may_run_commands(rights: &Rights, project: &JobKey) -> bool {
+    [Capability::RegisterJob, Capability::AllocExec].into_iter().all(|capability| rights.allows(capability, Resource::Job(project)))
+}
+
+/// The project for which a job runs one command, as that of `compose run` does.
+fn project_of_command(job: &Job) -> Option<JobKey> {
+    let project = job.one_off_of().filter(|_| job.project().is_none() && job.parent_id.is_none())?;
+    Some(JobKey::new(job.key.namespace.clone(), project))
+}
+
+fn commands_of<'a>(state: &'a State, project: &JobKey) -> Vec<&'a Arc<Job>> {
+    let first = JobKey::new(project.namespace.clone(), Job::one_off_prefix(&project.id));
+    let later = state.jobs_by_key((Bound::Included(first.clone()), Bound::Unbounded));
+    let named = later.take_while(|job| job.key.namespace == first.namespace && job.key.id.starts_with(&*first.id));
+    named.filter(|job| project_of_command(job).as_ref() == Some(project)).collect()
+}
+
+/// Like [`with_project_jobs`], for the submitted job of a command whose id is free.
+pub(crate) fn with_new_command(state: &State, mut principal: Principal, job: &Job) -> Principal {
+    if let (Principal::Client(client), Some(project)) = (&mut principal, project_of_command(job))
+        && may_run_commands(&client.rights, &project)
+        && may_take_id(state, &client.rights, &project, job)
+    {
+        Arc::make_mut(client).rights.add_command_job(job.key.clone(), project.id);
+    }
+    principal
+}
+
+/// The same for a job of a release.
 pub(super) fn add_new_job(state: &State, principal: &mut Principal, job: &Job) {
     let (Principal::Client(client), Some(project)) = (principal, job.project_key()) else { return };
-    if job.key == project || state.job(&job.key).is_some() || !client.rights.named_jobs().any(|named| named == project) {
-        return;
+    if may_take_id(state, &client.rights, &project, job) {
+        Arc::make_mut(client).rights.add_project_job(job.key.clone(), project.id);
+    }
+}
+
+/// Whether the id of a job is free for its project. Variables under that id could be the secrets of a job that is yet to come.
+fn may_take_id(state: &State, rights: &Rights, project: &JobKey, job: &Job) -> bool {
+    if job.key == *project || state.job(&job.key).is_some() || !rights.named_jobs().any(|named| named == *project) {
+        return false;
     }
     let JobKey { namespace, id } = &job.key;
     let below = job.variable_path("");
     let has_variables = state.variable(namespace, below.trim_end_matches('/')).is_some()
         || state.variables(&below).any(|row| row.key.namespace == *namespace);
     let is_named_for = |owner: &str| id.starts_with(&Job::one_off_prefix(owner)) || project::job_ids(owner).iter().any(|own| **own == **id);
-    if is_plain(id) && !has_variables && is_free(state, &project, is_named_for, |other| other.parent_id.as_ref() == Some(id)) {
-        Arc::make_mut(client).rights.add_project_job(job.key.clone(), project.id);
-    }
+    is_plain(id) && !has_variables && is_free(state, project, is_named_for, |other| other.parent_id.as_ref() == Some(id))
 }
 
 /// Whether a job may mount a volume without a `host_volume` rule: its project has created the volume or mounts it already, or the
 /// name is free.
 pub(crate) fn owns_volume(principal: &Principal, state: &State, job: &Job, name: &str) -> bool {
-    let (Principal::Client(client), Some(project)) = (principal, job.project_key()) else { return false };
+    let (Principal::Client(client), Some(project)) = (principal, job.project_key().or_else(|| project_of_command(job))) else {
+        return false;
+    };
     let source = without_index(name);
     let is_named_for = |owner: &str| source.starts_with(&format!("{owner}_"));
     // A rule that denies the volume, or allows only reading, stands.
@@ -61,7 +102,8 @@ pub(crate) fn owns_volume(principal: &Principal, state: &State, job: &Job, name:
     let volumes = state.volumes_with_prefix(&project.namespace, source).filter(|volume| without_index(&volume.name) == source);
     let volumes: Vec<&Volume> = volumes.map(Arc::as_ref).collect();
     if volumes.is_empty() {
-        return is_free(state, &project, is_named_for, |other| requests_for(other, source).next().is_some());
+        // A volume that a command creates would have no owner after its end.
+        return job.project().is_some() && is_free(state, &project, is_named_for, |other| requests_for(other, source).next().is_some());
     }
     let is_own = |id: &str| *state.job(&JobKey::new(project.namespace.clone(), id)).map_or(id, |job| owner(job)) == *project.id;
     let is_mounted = mounts_as_deployed(state, &project, job, source);

@@ -123,7 +123,7 @@ fn policy(namespace: &str, job: &str, more: &[String], volumes: &[String]) -> Ac
   job {job:?} {{
     capabilities = [
       "list-jobs", "parse-job", "read-job", "read-logs", "plan-job", "register-job", "revert-job",
-      "promote-deployment", "fail-deployment", "host-volume-create", "image-push"{more}
+      "promote-deployment", "fail-deployment", "alloc-lifecycle", "host-volume-create", "image-push"{more}
     ]
   }}
   variables {{

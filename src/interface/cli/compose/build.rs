@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 
-use super::deployed::DeployedProject;
+use super::deployed::{DeployedProject, name_of};
 use super::image_nodes::{ImageNodes, Pulled, is_denied, pushed_images, pushed_names};
 use super::pull::{IS_PUSHED, Pull, defaults_of, has_registry, with_steps};
 use super::{ProjectFlags, flags, temporary_job};
@@ -19,7 +19,7 @@ use crate::images::{Builder, checked_name, upload};
 use crate::output::note;
 use pannier_client::Client;
 use pannier_compose::{Defaults, Project, PullPolicy, Service};
-use pannier_model::pushed_image::{PushedImage, short_name};
+use pannier_model::pushed_image::{PushedImage, pinned_id, short_name};
 
 /// Build the images of services with your docker, podman or buildah, and push them to the cluster
 #[derive(Args)]
@@ -135,17 +135,18 @@ impl BuildFlags {
         Ok(Some(TemporaryImage { name, pinned_name }))
     }
 
-    /// Says which images [`Self::provide_images`] would build, and fails if it could not.
-    pub async fn show_builds(&self, client: &Client, project: &Project, names: &BTreeSet<String>) -> anyhow::Result<()> {
-        for service in Box::pin(self.services_to_build(client, project, names, true)).await? {
-            require_builder(&service)?;
-            ensure!(can_be_built(&service), "cannot build service {:?}: its context has no Dockerfile", service.name);
-            note(&format!("Would build {}. A new image would also replace its containers.", service.name));
+    /// Says which images [`Self::provide_images`] would build, and returns their names. Fails if it could not build them.
+    pub async fn show_builds(&self, client: &Client, project: &Project, names: &BTreeSet<String>) -> anyhow::Result<BTreeSet<String>> {
+        let services = Box::pin(self.services_to_build(client, project, names, true)).await?;
+        for service in &services {
+            require_builder(service)?;
+            ensure!(can_be_built(service), "cannot build service {:?}: its context has no Dockerfile", service.name);
+            note(&format!("Would build {}.", service.name));
         }
         if self.pull.may_renew(project) {
             note("A dry run pulls no image. A new image would also replace its services.");
         }
-        Ok(())
+        Ok(services.into_iter().map(|service| service.image).collect())
     }
 
     /// The services among `names` whose images have to be built. Unless it is a dry run, it pulls the images that the policies ask for.
@@ -208,10 +209,8 @@ impl BuildFlags {
             };
         }
         unbuilt.retain(|service| to_build.iter().all(|built| built.image != service.image));
-        if !unbuilt.is_empty() {
-            let names: Vec<&str> = unbuilt.iter().map(|service| service.name.as_str()).collect();
-            note(&format!("Nothing is built for {}, so changes of its code are not deployed; --build builds them.", names.join(", ")));
-        }
+        unbuilt.retain(|service| keeps_image(&deployed, &images, service, self.pull.policy_of(service, defaults)));
+        note_kept_images(&unbuilt);
         Ok(to_build)
     }
 
@@ -237,6 +236,31 @@ impl BuildFlags {
         }
         Ok(())
     }
+}
+
+/// Whether a service that is not built now gets the image with which it is deployed. An earlier `build` may have pushed another one.
+fn keeps_image(
+    deployed: &DeployedProject,
+    images: &[pannier_wire::types::images::PushedImage],
+    service: &Service,
+    policy: PullPolicy,
+) -> bool {
+    let group = deployed.groups().find(|group| name_of(group) == service.name);
+    let Some(running) = group.and_then(|group| group["Tasks"][0]["Config"]["image"].as_str()) else { return false };
+    match images.iter().find(|image| image.names.contains(&short_name(&service.image))) {
+        Some(named) => pinned_id(running) == Some(named.id.as_str()),
+        None => running == service.image && !matches!(policy, PullPolicy::Always | PullPolicy::Every(_)),
+    }
+}
+
+fn note_kept_images(services: &[&Service]) {
+    let names: Vec<&str> = services.iter().map(|service| service.name.as_str()).collect();
+    let result = match names.len() {
+        0 => return,
+        1 => "it keeps its deployed image",
+        _ => "they keep their deployed images",
+    };
+    note(&format!("Nothing is built for {}, so {result}; --build builds the current code.", names.join(", ")));
 }
 
 /// The images with which a builder needs no build: the one that has the service's name, and if that is released, all that were. So neither

@@ -101,13 +101,31 @@ impl LogsArgs {
             anyhow::ensure!(!containers.is_empty(), "there is no container number {index}; `pannier compose ps -a` lists them");
         }
         if self.follow {
+            Box::pin(self.note_rollback(&session.client, &name)).await;
             let follower = LogFollower { session: &session, project: &project, services: &self.services, index: self.index, node, layout };
             let ending = Box::pin(until_finished(&session.client, &project, &self.services));
             Box::pin(follower.until(|_| Backlog::Tail(self.tail), ending)).await?;
         } else {
             print_sorted(&session, &project, &containers, self.tail, layout).await?;
+            Box::pin(self.note_rollback(&session.client, &name)).await;
         }
         Ok(Exit::Ok)
+    }
+
+    /// Leads to the output of the containers that a rollback has replaced. The logs are also of use if the release cannot be read.
+    async fn note_rollback(&self, client: &Client, name: &str) {
+        let Ok(Some(project)) = super::history::status(client, name).await else { return };
+        let Some(release) = project.latest_release.filter(|release| release.rollback.is_some()) else { return };
+        let Some(failure) = &release.failure else { return };
+        if self.services.is_empty() || self.services.contains(&failure.service) {
+            let since = Timestamp(release.submit_time).rfc3339();
+            let command = format!("pannier compose -p {name} logs --since {since} {}", failure.service);
+            note(&format!(
+                "Release {} has failed; `{}` shows the output of its containers.",
+                release.number,
+                printable(command.trim_end())
+            ));
+        }
     }
 
     /// Prints from the logs of the project's jobs, which outlive their containers.

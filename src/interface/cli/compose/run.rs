@@ -132,6 +132,7 @@ impl RunArgs {
             Some(given) => temporary_job::named_id(&session.client, &prefix, given).await?,
             None => temporary_job::new_id(&prefix),
         };
+        Box::pin(self.require_exec(&session.client, &name, &id)).await?;
         let mut interrupts = Interrupts::listen()?;
         let have_started = match &outline {
             Some(outline) => Box::pin(self.start_dependencies(&session, outline, &mut interrupts)).await?,
@@ -177,6 +178,24 @@ impl RunArgs {
             note(&format!("The job {id} could not be removed; `pannier job stop -purge {id}` does that: {error:#}"));
         }
         outcome
+    }
+
+    /// Fails before anything is started or built. If the servers cannot tell, the later requests decide.
+    async fn require_exec(&self, client: &Client, name: &str, id: &str) -> anyhow::Result<()> {
+        let root = client.of_root().await;
+        let client = root.as_ref().unwrap_or(client);
+        // A policy may also name the jobs of commands by a pattern.
+        let for_job = if self.detach { "register-job" } else { "alloc-exec" };
+        for (capability, job) in [("alloc-exec", name), (for_job, id)] {
+            let explained = client.explain_acl(capability, &[("job", job)]).await;
+            if explained.ok().is_none_or(|explained| explained.allowed) {
+                return Ok(());
+            }
+        }
+        anyhow::bail!(
+            "`run` needs the capability alloc-exec for the project {name:?}; `pannier acl token create -deploy {name} -allow alloc-exec` \
+             creates a token with it"
+        )
     }
 
     /// Returns `false` after Ctrl-C.

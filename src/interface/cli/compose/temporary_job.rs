@@ -13,6 +13,9 @@ use pannier_compose::{Jobspec, Variable};
 use pannier_wire::types::job::{JobPlanRequest, JobRegisterRequest};
 use pannier_wire::types::status::JobStatus;
 
+/// How often [`reserve`] asks for its job.
+const MAX_POLLS: u32 = 50;
+
 /// An id that no other job has.
 pub fn new_id(prefix: &str) -> String {
     format!("{prefix}{:08x}", pannier_util::random::random_u128() as u32)
@@ -45,9 +48,10 @@ pub async fn start_text(session: &Session, jobspec: Jobspec) -> anyhow::Result<R
 /// Returns the container when it has started. [`remove`] has to follow, also after an error.
 pub async fn start(session: &Session, mut request: JobRegisterRequest, variables: &[Variable]) -> anyhow::Result<RemoteTask> {
     let (client, mut stored) = (&session.client, StoredVariables::default());
+    let id = request.job["ID"].as_str().unwrap_or_default().to_owned();
+    Box::pin(reserve(client, &id, &request)).await?;
     stored.store(client, variables).await?;
     stored.mark(&mut request.job);
-    let id = request.job["ID"].as_str().unwrap_or_default().to_owned();
     let evaluation = client.register_job(&request).await?.eval_id;
     let goal = Goal::of(items(&request.job, "TaskGroups").iter().map(|group| name_of(group).to_owned()), Need::Started);
     Box::pin(release::until_job_has_started(session, &id, evaluation, &goal)).await?;
@@ -55,17 +59,44 @@ pub async fn start(session: &Session, mut request: JobRegisterRequest, variables
     Ok(RemoteTask { client: client.clone(), allocation: row.id, name: row.task_group, user: None })
 }
 
-/// Purges the job, and deletes its variables.
+/// The token of a project reaches the job and its variables only while the job exists. So it first registers it without a container.
+async fn reserve(client: &Client, id: &str, request: &JobRegisterRequest) -> anyhow::Result<()> {
+    if !is_hidden(client, id).await {
+        return Ok(());
+    }
+    let mut job = request.job.clone();
+    for group in job["TaskGroups"].as_array_mut().into_iter().flatten() {
+        group["Count"] = 0.into();
+    }
+    client.register_job(&JobRegisterRequest { job, ..JobRegisterRequest::default() }).await?;
+    // The server that answers may be behind the leader.
+    for _ in 0..MAX_POLLS {
+        if !is_hidden(client, id).await {
+            break;
+        }
+        tokio::time::sleep(super::containers::POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn is_hidden(client: &Client, id: &str) -> bool {
+    client.job(id).await.is_err_and(|error| error.is_denied())
+}
+
+/// Deletes the job's variables, and then purges it: the rights for them may end with the job.
 pub async fn remove(client: &Client, id: &str) -> anyhow::Result<()> {
-    if let Some(job) = super::deployed::job(client, id).await? {
+    let exists = super::target::unless_denied(super::deployed::job(client, id).await)?.is_some();
+    if exists {
         super::containers::stop_job(client, id).await?;
-        client.stop_job(&job.id, &StopOptions { purge: true, ..StopOptions::default() }).await?;
     }
     let own = format!("nomad/jobs/{id}");
     for variable in super::target::unless_denied(client.list_variables(own.as_str().into()).await.map(|list| list.value))? {
         if variable.path.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
             client.delete_variable(&variable.path, None).await?;
         }
+    }
+    if exists {
+        client.stop_job(id, &StopOptions { purge: true, ..StopOptions::default() }).await?;
     }
     Ok(())
 }

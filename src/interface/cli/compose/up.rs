@@ -208,12 +208,20 @@ impl<'a> Update<'a> {
 
     async fn show_plan(&mut self, images: &BuildFlags, json: bool) -> Outcome {
         let client = &self.session.client;
-        Box::pin(images.show_builds(client, &self.outline, &self.request.selected(&self.outline))).await?;
+        let selected = self.request.selected(&self.outline);
+        let built = Box::pin(images.show_builds(client, &self.outline, &selected)).await?;
         self.request.is_dry_run = true;
         let prepared = Box::pin(prepare::from_files(client, &self.outline, &mut self.options, &self.request)).await?;
         Box::pin(self.replacement.check(client, &prepared)).await?;
         summary::print_substitutes(&prepared.project);
-        plan::show(&release::dry_run(client, &self.outline.name, prepared.release).await?, json, self.session.style)
+        let mut planned = release::dry_run(client, &self.outline.name, prepared.release).await?;
+        if !matches!(self.request.recreation, Recreation::Never) {
+            for service in self.outline.services.iter().filter(|service| selected.contains(&service.name) && built.contains(&service.image))
+            {
+                plan::add_new_image(&mut planned, &service.name, prepared.before.is_step(&service.name));
+            }
+        }
+        plan::show(&planned, json, self.session.style)
     }
 }
 

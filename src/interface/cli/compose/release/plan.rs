@@ -7,7 +7,7 @@ use crate::output::{note, print, print_json};
 use crate::style::{Style, printable};
 use crate::table::Table;
 use pannier_wire::types::project::{ChangedService, ReleasePlan};
-use pannier_wire::types::status::NoteCode;
+use pannier_wire::types::status::{NoteCode, ServiceAction};
 
 pub(super) fn print_notes(plan: &ReleasePlan) {
     let ignores_orphans = std::env::var("COMPOSE_IGNORE_ORPHANS").ok().and_then(|text| crate::argv::boolean(&text)) == Some(true);
@@ -33,6 +33,20 @@ pub fn show(plan: &ReleasePlan, json: bool, style: Style) -> Outcome {
         print_notes(plan);
     }
     require_accepted(plan).map(|()| Exit::Ok)
+}
+
+/// Adds what a build would do to a service. The servers have made the plan with the image that they have now.
+pub fn add_new_image(plan: &mut ReleasePlan, service: &str, is_step: bool) {
+    // A step may also run again for the image of another service.
+    plan.notes.retain(|shown| shown.code != NoteCode::StepFinished);
+    if plan.changes.iter().all(|change| change.service != service) {
+        let action = if is_step { ServiceAction::Repeated } else { ServiceAction::Replaced };
+        plan.changes.push(ChangedService {
+            service: service.to_owned(),
+            action,
+            details: vec!["if the build changes its image".to_owned()],
+        });
+    }
 }
 
 pub fn changes(changes: &[ChangedService]) -> Table {
