@@ -7,7 +7,7 @@ use crate::command::Collected;
 use crate::objects::{AnyWrite, Write};
 use crate::runs::{DeletedRuns, NewCopies};
 use crate::{Rejection, Table};
-use pannier_model::kept_result::{ByteSpan, CopyOutcome, PACK_HEADER_BYTES, ResultPack, ResultSource};
+use pannier_model::kept_result::{ByteSpan, CopyOutcome, NotCopied, PACK_HEADER_BYTES, ResultPack, ResultSource};
 use pannier_model::{Job, JobKey};
 
 impl Transaction<'_> {
@@ -22,6 +22,9 @@ impl Transaction<'_> {
         }
         for (source, outcome) in &copies.outcomes {
             if !self.state.runs.awaited.remove(Some(source)) {
+                if *outcome == CopyOutcome::NotCopied(NotCopied::Gone) {
+                    self.lose_result(source);
+                }
                 continue;
             }
             let mut outcome = outcome.clone();
@@ -31,6 +34,15 @@ impl Transaction<'_> {
             self.keep_result(source, outcome);
         }
         Ok(())
+    }
+
+    /// The record may be in a segment by now, so only the batch notes the loss.
+    fn lose_result(&mut self, source: &ResultSource) {
+        let batch = source.item.as_ref().map(|item| (source.run.namespace.clone(), item.batch.clone()));
+        if let Some(stored) = batch.and_then(|key| self.state.runs.batches.get_mut(&key)) {
+            stored.lose_result(source);
+            self.mark_changed(Table::Batches);
+        }
     }
 
     fn keep_result(&mut self, source: &ResultSource, outcome: CopyOutcome) {

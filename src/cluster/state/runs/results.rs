@@ -12,12 +12,12 @@ use pannier_model::{Job, NodeId, NodeStatus};
 use pannier_util::clock::Timestamp;
 use pannier_util::file_id::HashedFile;
 
-/// Ends the wait of some results for their copies.
+/// Ends the wait of some results for their copies, or notes that their nodes have lost them since.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NewCopies {
     /// `None` if the copies have no bytes.
     pub pack: Option<HashedFile>,
-    /// The offsets count from the first copy in `pack`. A result that is no longer awaited is skipped.
+    /// The offsets count from the first copy in `pack`. For a result that is no longer awaited, only [`NotCopied::Gone`] counts.
     pub outcomes: Vec<(ResultSource, CopyOutcome)>,
     pub at: Timestamp,
 }
@@ -78,6 +78,19 @@ impl StoredBatch {
         self.result_holders.entry(node).or_default().insert(item.position, copy);
     }
 
+    /// Counts a result as lost if only its node had all of it.
+    pub fn lose_result(&mut self, source: &ResultSource) {
+        let Some(item) = source.item.as_ref().filter(|item| self.depends_on(Some(source.node), item)) else { return };
+        self.forget_result_holder(item.position);
+        self.add_result_holder(source, &CopyOutcome::NotCopied(NotCopied::Gone));
+    }
+
+    /// Whether the result of a succeeded run is noted under `holder`, without a whole copy.
+    fn depends_on(&self, holder: Option<NodeId>, item: &BatchItem) -> bool {
+        let copy = self.result_holders.get(&holder).and_then(|positions| positions.get(&item.position));
+        self.has_succeeded(item) && copy.is_some_and(Option::is_none)
+    }
+
     pub(super) fn forget_result_holder(&mut self, position: u32) {
         let holders = self.result_holders.iter().filter(|(_, positions)| positions.contains_key(&position));
         let nodes: Vec<Option<NodeId>> = holders.map(|(node, _)| *node).collect();
@@ -112,9 +125,29 @@ impl State {
         result.is_whole() && (span.is_empty() || self.result_pack_at(span.start).is_some_and(|pack| pack.locate(span).is_some()))
     }
 
-    /// Whether a part of the result is only on a node that is down or gone, or that had lost it before it could be copied.
+    /// The result of a run that its batch counts as succeeded, if the servers have left a part of it on its node.
+    pub fn result_left_on_node(&self, record: &RunRecord) -> Option<ResultSource> {
+        let source = record.result_source().filter(|_| record.not_copied != Some(NotCopied::InLogs))?;
+        self.batch_depends_on(Some(source.node), &source).then_some(source)
+    }
+
+    /// `false` if [`Self::result_left_on_node`] finds nothing for any run of the batch.
+    pub fn has_results_left_on_nodes(&self, namespace: &str, id: &str) -> bool {
+        let Some(stored) = self.stored_batch(namespace, id) else { return false };
+        stored.result_holders.iter().any(|(node, positions)| node.is_some() && positions.values().any(Option::is_none))
+    }
+
+    fn batch_depends_on(&self, holder: Option<NodeId>, source: &ResultSource) -> bool {
+        let Some(item) = &source.item else { return false };
+        self.stored_batch(&source.run.namespace, &item.batch).is_some_and(|stored| stored.depends_on(holder, item))
+    }
+
+    /// Whether a part of the result is only on a node that is down or gone, or that is known to have lost it.
     pub fn is_result_lost(&self, record: &RunRecord) -> bool {
         let Some(source) = record.result_source() else { return false };
+        if self.batch_depends_on(None, &source) {
+            return true;
+        }
         let needs_node = match (&record.result, record.not_copied) {
             (Some(result), _) => result.size() > 0 && (!result.is_whole() || result.offset < self.oldest_copy_offset()),
             (None, Some(NotCopied::Gone)) => return true,

@@ -3,6 +3,7 @@
 
 pub(crate) mod copier;
 mod deletion;
+mod losses;
 mod packs;
 mod reading;
 pub(crate) mod retention;

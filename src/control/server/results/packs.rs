@@ -1,7 +1,9 @@
 //! Writes and reads the files of packs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
@@ -61,7 +63,13 @@ impl PackWriter {
     }
 
     pub async fn store(self, server: &Server) -> Result<HashedFile, FileError> {
-        Box::pin(server.store_file(self.0.into())).await
+        let content = Bytes::from(self.0);
+        let stored = Box::pin(server.store_file(content.clone())).await;
+        if stored.is_err() {
+            // Each attempt makes another file. During their grace they could fill the disk, and push out the packs that are needed.
+            server.files.remove(BTreeSet::from([digest_of(&content)])).await?;
+        }
+        stored
     }
 }
 

@@ -13,6 +13,7 @@ use pannier_model::kept_result::{ByteSpan, KeptResult, NotCopied, ResultPack};
 use pannier_model::run::RunRecord;
 use pannier_model::run_result::{MAX_RESULTS, NodeResult, OUTPUT_BUDGET, ResultPart, ResultRequest, WantedResult};
 use pannier_state::State;
+use pannier_util::errors::OrLog as _;
 
 /// A tar archive without entries has only its end.
 const EMPTY_TAR: &[u8] = &[0; 1024];
@@ -56,11 +57,18 @@ impl Server {
         }
         let responses = join_all(requests).await;
         let state = self.store().load();
+        let mut lost = Vec::new();
         for (ordinal, response) in responses.into_iter().flatten() {
+            if matches!(response, Err(ResultError::Gone | ResultError::Damaged(_))) {
+                lost.extend(state.result_left_on_node(&records[ordinal]));
+            }
             // A copy of stdout alone is better than an error.
             if response.is_ok() || outputs[ordinal].is_err() {
                 outputs[ordinal] = response.map_err(|error| self.error_for(&state, &records[ordinal], error));
             }
+        }
+        if self.raft().is_leader() {
+            self.note_lost_results(&lost).await.or_log();
         }
         outputs
     }
@@ -70,6 +78,7 @@ impl Server {
     /// # Errors
     /// If the copy is gone, and so is the node.
     pub async fn read_result_files(&self, record: &RunRecord) -> Result<Option<Bytes>, ResultError> {
+        Box::pin(self.check_result_for_reader(record)).await;
         let has_one_allocation = record.tasks.windows(2).all(|pair| pair[0].allocation == pair[1].allocation);
         let Some(result) = record.result.as_ref().filter(|result| result.files.is_copied && has_one_allocation) else { return Ok(None) };
         if result.files.bytes == 0 {

@@ -24,10 +24,16 @@ pub(crate) async fn run(server: Arc<Server>) {
     let mut segments = server.store().watch_table(Table::RunSegments);
     let mut inputs = server.store().watch_table(Table::StoredInputs);
     let mut packs = server.store().watch_table(Table::ResultPacks);
+    let mut replacements = server.store().watch_replacements();
     let mut known_packs = BTreeSet::new();
     let mut backoff = Backoff::new(MIN_INTERVAL, MAX_INTERVAL);
     let mut has_warned = false;
     loop {
+        // A restore can be undone by another one, so the packs that it has dropped get their grace.
+        if replacements.has_changed().unwrap_or(false) {
+            replacements.mark_unchanged();
+            known_packs.clear();
+        }
         let pause = match Box::pin(round(&server, &mut known_packs)).await {
             Ok(has_files) => {
                 backoff.reset();

@@ -27,6 +27,9 @@ struct FakeNode {
 impl NodeResults for FakeNode {
     fn read_results(&self, _: NodeId, request: ResultRequest) -> BoxFuture<'_, Result<Vec<NodeResult>, NoResults>> {
         let result_of = |wanted: &WantedResult| {
+            if lock(&self.deleted).contains(&wanted.allocation) {
+                return NodeResult::Gone;
+            }
             let is_large = lock(&self.large).contains(&wanted.allocation);
             let files = if is_large { ResultPart::LeftOut { bytes: 2 * COPY_BUDGET } } else { ResultPart::Included(b"tar".to_vec()) };
             NodeResult::Found(ResultParts {
@@ -186,6 +189,25 @@ async fn a_result_is_lost_while_its_node_is_down_and_a_retry_repeats_it() {
     let retry = RetryBatch { namespace: "default".into(), id: sweep.batch.clone(), includes_cancelled: false, submitter: None };
     let retried = Box::pin(sweep.lone.server.retry_batch(retry)).await.unwrap();
     assert_eq!((retried.retried, retried.remaining, sweep.lost_results()), (1, 0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_and_a_retry_notice_what_a_running_node_has_lost() {
+    let sweep = Box::pin(Sweep::start()).await;
+    let server = &sweep.lone.server;
+    let allocations: BTreeSet<AllocId> = sweep.state().allocations().map(|row| row.id).collect();
+    lock(&sweep.node.large).clone_from(&allocations);
+    sweep.end_runs().await;
+    sweep.await_copies().await;
+    lock(&sweep.node.deleted).extend(allocations);
+    let records = sweep.records().await;
+    assert_eq!(server.read_result_files(&records[1]).await, Ok(None));
+    assert!(sweep.state().is_result_lost(&records[1]));
+    assert_eq!(sweep.lost_results(), 1);
+
+    let retry = RetryBatch { namespace: "default".into(), id: sweep.batch.clone(), includes_cancelled: false, submitter: None };
+    let retried = Box::pin(server.retry_batch(retry)).await.unwrap();
+    assert_eq!((retried.retried, sweep.lost_results()), (2, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

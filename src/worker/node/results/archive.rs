@@ -64,7 +64,8 @@ impl ResultArchive {
         let hour = self.hour(hour_of(ended));
         let id = record.allocation;
         let has_files = matches!(record.files, KeptFiles::Directory { .. });
-        if hour.get(id)?.is_none() {
+        // A power cut can leave a key without its record.
+        if hour.get(id)?.is_none_or(|entry| hour.record(entry).is_err_and(|error| is_damage(&error))) {
             create_private(&hour.path)?;
             let entry = hour.put(record, outputs)?;
             *size = size.map(|size| size + entry.bytes());

@@ -1,6 +1,6 @@
 //! Reads results by allocation and task, for a server. All calls block.
 
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use super::files::{self, Found};
@@ -124,7 +124,11 @@ fn read_files(shared: &Shared, id: AllocId, room: u64) -> Result<Option<ResultPa
         return Ok(Some(ResultPart::LeftOut { bytes }));
     }
     let mut archive = LimitedBuffer { content: Vec::new(), room, total: 0 };
-    files::write_tar(shared, id, &directory, &mut archive)?;
+    match files::write_tar(shared, id, &directory, &mut archive) {
+        // No later request would succeed, and the output must not wait for one.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(Some(ResultPart::LeftOut { bytes: bytes.max(1) })),
+        written => written?,
+    }
     let LimitedBuffer { content, total, .. } = archive;
     Ok(Some(if total > room { ResultPart::LeftOut { bytes: total } } else { ResultPart::Included(content) }))
 }

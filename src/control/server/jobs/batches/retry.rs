@@ -21,6 +21,9 @@ const MAX_RETRY_BYTES: usize = 16 << 20;
 
 impl Server {
     pub async fn retry_batch(&self, request: RetryBatch) -> Result<BatchRetried, ServerError> {
+        if self.written_before().is_none() {
+            Box::pin(self.check_results_of_batch(&request.namespace, &request.id)).await?;
+        }
         let state = self.store().load();
         if let Some(index) = self.written_before() {
             return response(&self.store().load(), &request, index);
