@@ -163,7 +163,14 @@ fn outcome(deployed: &Deployed, release: &model::ProjectRelease, not_started: &[
     let ended = not_started
         .iter()
         .map(|service| format!("The service {service:?} had ended, and was not run again; `pannier compose start {service}` runs it."));
-    std::iter::once(result).chain(spared).chain(ended).collect::<Vec<_>>().join(" ")
+    let advice = rollback.spared.first().map(|_| {
+        let number = release.base.release.map_or_else(|| "NUMBER".to_owned(), |number| number.to_string());
+        format!(
+            "`pannier compose rollback {number}` takes that back, too. If two versions may use a volume at once, unlike that of a \
+             database, give it `x-pannier: {{shared: true}}`."
+        )
+    });
+    std::iter::once(result).chain(spared).chain(advice).chain(ended).collect::<Vec<_>>().join(" ")
 }
 
 impl From<&model::ReleaseFailure> for ReleaseFailure {
