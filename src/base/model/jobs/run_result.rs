@@ -80,6 +80,8 @@ pub struct RunOutput {
     pub stderr: Vec<u8>,
     pub is_stdout_cut: bool,
     pub is_stderr_cut: bool,
+    /// Why `stderr` is unknown, if the servers have only a copy of `stdout`.
+    pub stderr_error: Option<ResultError>,
 }
 
 /// Why a server cannot read a part of a result.

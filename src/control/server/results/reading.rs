@@ -62,9 +62,10 @@ impl Server {
             if matches!(response, Err(ResultError::Gone | ResultError::Damaged(_))) {
                 lost.extend(state.result_left_on_node(&records[ordinal]));
             }
-            // A copy of stdout alone is better than an error.
-            if response.is_ok() || outputs[ordinal].is_err() {
-                outputs[ordinal] = response.map_err(|error| self.error_for(&state, &records[ordinal], error));
+            let response = response.map_err(|error| self.error_for(&state, &records[ordinal], error));
+            match (&mut outputs[ordinal], response) {
+                (Ok(copy_of_stdout), Err(error)) => copy_of_stdout.stderr_error = Some(error),
+                (output, response) => *output = response,
             }
         }
         if self.raft().is_leader() {
@@ -188,14 +189,14 @@ fn verified_copies(content: &[u8], start: u64, wanted: &[WantedCopy<'_>]) -> Opt
     wanted.iter().map(verified).collect()
 }
 
-/// A stream that was not copied counts as cut.
 fn output_of(result: &KeptResult, copy: &[u8]) -> RunOutput {
     let (stdout, rest) = copy.split_at(result.stdout.copied_bytes() as usize);
     RunOutput {
         stdout: stdout.to_vec(),
         stderr: rest[..result.stderr.copied_bytes() as usize].to_vec(),
         is_stdout_cut: result.is_stdout_cut,
-        is_stderr_cut: result.is_stderr_cut || !result.stderr.is_copied,
+        is_stderr_cut: result.is_stderr_cut,
+        stderr_error: None,
     }
 }
 
@@ -203,7 +204,7 @@ fn output_from(result: NodeResult) -> Result<RunOutput, ResultError> {
     match result {
         NodeResult::Found(parts) => match (parts.stdout, parts.stderr) {
             (ResultPart::Included(stdout), ResultPart::Included(stderr)) => {
-                Ok(RunOutput { stdout, stderr, is_stdout_cut: parts.is_stdout_cut, is_stderr_cut: parts.is_stderr_cut })
+                Ok(RunOutput { stdout, stderr, is_stdout_cut: parts.is_stdout_cut, is_stderr_cut: parts.is_stderr_cut, stderr_error: None })
             }
             _ => Err(ResultError::Unreadable("the node has left out a stream".to_owned())),
         },

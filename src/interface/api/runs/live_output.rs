@@ -188,10 +188,11 @@ fn no_logs(task: &RunTask) -> ApiError {
 async fn kept_output(call: &Call, record: &RunRecord, stream: Stream) -> Result<(Bytes, bool), ApiError> {
     let outputs = output::read(call, [record.clone()].into()).await;
     let kept = outputs.into_iter().next().ok_or_else(|| ApiError::internal("the server has not read the output"))??;
-    Ok(match stream {
-        Stream::Stdout => (kept.stdout.into(), kept.is_stdout_cut),
-        Stream::Stderr => (kept.stderr.into(), kept.is_stderr_cut),
-    })
+    match (stream, kept.stderr_error) {
+        (Stream::Stdout, _) => Ok((kept.stdout.into(), kept.is_stdout_cut)),
+        (Stream::Stderr, None) => Ok((kept.stderr.into(), kept.is_stderr_cut)),
+        (Stream::Stderr, Some(error)) => Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
+    }
 }
 
 async fn respond_with_kept(call: &Call, record: &RunRecord, stream: Stream) -> HandlerResult {

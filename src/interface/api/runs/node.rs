@@ -116,7 +116,13 @@ pub(super) async fn output_from_logs(call: &Call, record: &RunRecord, max_bytes:
         }
     };
     let (stdout, stderr) = try_join(read(Stream::Stdout), read(Stream::Stderr)).await?;
-    Ok(RunOutput { stdout: stdout.bytes, stderr: stderr.bytes, is_stdout_cut: stdout.is_cut, is_stderr_cut: stderr.is_cut })
+    Ok(RunOutput {
+        stdout: stdout.bytes,
+        stderr: stderr.bytes,
+        is_stdout_cut: stdout.is_cut,
+        is_stderr_cut: stderr.is_cut,
+        stderr_error: None,
+    })
 }
 
 /// Reads the task's own files, which costs far less than a search. After any failure, the archive is asked, and explains it.

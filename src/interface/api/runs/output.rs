@@ -50,7 +50,8 @@ pub(super) async fn add(call: &Call, records: &[RunRecord], runs: &mut [Run]) {
                 let (stdout, exact_stdout) = text_and_bytes(output.stdout);
                 let (stderr, exact_stderr) = text_and_bytes(output.stderr);
                 run.stdout = Some(stdout);
-                run.stderr = Some(stderr);
+                run.stderr = output.stderr_error.is_none().then_some(stderr);
+                run.output_error = output.stderr_error.map(|error| format!("stderr cannot be read: {error}"));
                 run.stdout_base64 = exact_stdout;
                 run.stderr_base64 = exact_stderr;
                 run.stdout_truncated = output.is_stdout_cut;

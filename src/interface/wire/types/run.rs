@@ -156,7 +156,7 @@ pub struct Run {
     pub stdout_truncated: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stderr_truncated: bool,
-    /// Why `Stdout` and `Stderr` are missing although the run has ended.
+    /// Why `Stdout` or `Stderr` is missing although the run has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output_error: Option<String>,
     /// Missing until the servers have asked the node for the result.
