@@ -158,7 +158,7 @@ const PAGES: &[(Needs, &[&str])] = &[
         "/ui/routes", "/ui/volumes", "/ui/volumes/{id}", "/ui/variables/new",
         "/ui/events", "/ui/variables", "/ui/servers", "/ui/do/{action}", "/ui/output/{id}", "/ui/terminal/{id}", "/ui/changes",
         "/ui/{*other}", "/ui/administration/namespaces", "/ui/alerts", "/ui/search", "/ui/sources", "/ui/sources/{name}",
-        "/ui/projects", "/ui/projects/{name}", "/ui/projects/{name}/releases/{number}",
+        "/ui/projects", "/ui/projects/{name}", "/ui/projects/{name}/releases/{number}", "/ui/batches/{id}",
     ]),
     (Operate, &[
         "/ui/administration/tokens", "/ui/administration/policies", "/ui/administration/policies/{name}", "/ui/administration/new-policy",

@@ -105,6 +105,30 @@ async fn a_parent_shows_its_batches() {
 }
 
 #[tokio::test]
+async fn a_batch_lists_its_failed_runs_in_pages_and_as_text() {
+    let mut state = State::default();
+    state.add_to_sweep("batch-1", 0..3, None, Timestamp::now());
+    for path in ["/ui/jobs", "/ui/jobs/sweep/0@default"] {
+        assert!(open(&state, path).await.contains("href=\"/ui/batches/batch-1@default\""), "{path}");
+    }
+    let api: ApiHandler = Arc::new(|request: Request<Body>| {
+        let query = request.uri().query().unwrap();
+        assert!(["batch=batch-1&", "status=failed&", "next_token=here&"].iter().all(|part| query.contains(part)), "{query}");
+        let runs = json!([{
+            "ID": "sweep/2", "Namespace": "default", "Status": "failed", "Message": "exit code 3", "Env": {"LINE": "<script>"},
+            "Batch": {"ID": "batch-1", "Position": 2},
+        }]);
+        let response = Response::builder().header("x-nomad-nexttoken", "there").body(Body::from(runs.to_string())).unwrap();
+        async move { response }.boxed()
+    });
+    let page = open_as(&state, api, Principal::Root, "/ui/batches/batch-1@default?status=failed&from=here").await;
+    assert_says(&page, &["Queued 3", "2 sweep/2 LINE=&lt;script&gt; failed exit code 3"]);
+    for part in ["href=\"/ui/jobs/sweep/2@default\"", "?status=failed&amp;from=there", "/ui/do/cancel-batch"] {
+        assert!(page.contains(part), "{part} in {page}");
+    }
+}
+
+#[tokio::test]
 async fn the_list_of_jobs_finds_a_batch_and_offers_to_cancel_it() {
     let mut state = State::default();
     state.add_to_sweep("batch-1", 0..3, None, Timestamp::now());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{Extensions, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -153,8 +153,17 @@ impl PageContext {
 
     /// Sends a request to the API, and parses the response. `path` must be percent-encoded.
     pub async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: &impl Serialize) -> Result<T, RequestError> {
-        let response = self.open(method, path, body).await?;
-        let bytes = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_SIZE).await;
+        Self::parse(self.open(method, path, body).await?.into_body()).await
+    }
+
+    /// Like [`Self::get`], for lists whose headers say where they go on.
+    pub async fn get_with_headers<T: DeserializeOwned>(&self, path: &str) -> Result<(T, HeaderMap), RequestError> {
+        let (head, body) = self.open(Method::GET, path, &()).await?.into_parts();
+        Ok((Self::parse(body).await?, head.headers))
+    }
+
+    async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, RequestError> {
+        let bytes = axum::body::to_bytes(body, MAX_RESPONSE_SIZE).await;
         let bytes =
             bytes.map_err(|error| RequestError { status: StatusCode::BAD_GATEWAY, message: format!("the answer broke off: {error}") })?;
         // Some responses are empty.

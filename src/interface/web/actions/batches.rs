@@ -29,8 +29,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         }
         _ => return Err(unknown(name)),
     }
-    let parent = context.state.batch(namespace, id).and_then(|batch| context.state.job(&batch.parent));
-    Ok(Outcome::Back(parent.map_or_else(|| "/ui/jobs".to_owned(), |job| components::job_address(&job.key))))
+    Ok(Outcome::Back(components::batch_address(namespace, id)))
 }
 
 fn partly_retried(context: &PageContext, response: &BatchRetryResponse) -> Markup {

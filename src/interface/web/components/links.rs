@@ -26,6 +26,14 @@ pub fn job_name(key: &JobKey) -> Markup {
     }
 }
 
+pub fn batch_address(namespace: &str, id: &str) -> String {
+    format!("/ui/batches/{}@{}", encoded_segment(id), encoded_segment(namespace))
+}
+
+pub fn batch(namespace: &str, id: &str) -> Markup {
+    html! { a href=(batch_address(namespace, id)) { code { (id) } } }
+}
+
 pub fn node(node: &Node) -> Markup {
     html! { a href={ "/ui/clients/" (node.id) } { (node.name) } }
 }

@@ -76,6 +76,13 @@ pub fn all() -> Vec<Page> {
         ),
         Page::new("/ui/jobs/{*job}", ReadJob, get(about_job)),
         Page::new(
+            "/ui/batches/{id}",
+            ReadJob,
+            get(|context: PageContext, Path(id): Path<String>| async move {
+                found(&context, Box::pin(jobs::batch::render(&context, &id)).await)
+            }),
+        ),
+        Page::new(
             projects::ADDRESS,
             ReadJob,
             get(|context: PageContext, Query(search): Query<Search>| async move { page(projects::render(&context, search.page).await) }),

@@ -49,15 +49,11 @@ fn section(context: &PageContext, includes: impl Fn(&Batch) -> bool, names_jobs:
 fn row(context: &PageContext, batch: &Batch, names_job: bool) -> Markup {
     let counts = batch.counts;
     let lost_results = context.state.count_lost_results(batch);
-    let causes: Vec<String> = batch.failures.iter().map(|(cause, count)| format!("{count} {}", RunCause::from(*cause))).collect();
     html! {
         tr id={ (batch.id) "@" (batch.parent.namespace) } {
             td class="wraps" {
-                code { (batch.id) }
-                @if batch.refused > 0 { " " (Severity::Bad.label(&format!("{} refused", batch.refused))) }
-                @if batch.is_halted { " " (Severity::Bad.label("halted")) }
-                @if lost_results > 0 { " " (Severity::Bad.label(&components::count(lost_results as usize, "lost result"))) }
-                @if context.state.is_batch_unplaceable(batch) { " " (Severity::Attention.label("unplaceable runs")) }
+                (components::batch(&batch.parent.namespace, &batch.id))
+                (problems(context, batch, lost_results))
             }
             @if names_job {
                 td class="wraps wide" { @if batch.is_of_images { (batch.parent.id) } @else { (components::job(&batch.parent)) } }
@@ -67,14 +63,29 @@ fn row(context: &PageContext, batch: &Batch, names_job: bool) -> Markup {
             td class="number" { (counts.succeeded) }
             td class="number" { @if counts.failed > 0 { (Severity::Bad.label(&counts.failed.to_string())) } @else { "0" } }
             td class="number wide" { (counts.cancelled) }
-            td class="text" { (causes.join(", ")) }
+            td class="text" { (causes(batch)) }
             td class="number wide quiet" { (components::time(batch.submitted_at)) }
             td class="buttons" { div class="actions" { (actions(context, batch, lost_results)) } }
         }
     }
 }
 
-fn actions(context: &PageContext, batch: &Batch, lost_results: u32) -> Markup {
+/// Labels, each after a space.
+pub fn problems(context: &PageContext, batch: &Batch, lost_results: u32) -> Markup {
+    html! {
+        @if batch.refused > 0 { " " (Severity::Bad.label(&format!("{} refused", batch.refused))) }
+        @if batch.is_halted { " " (Severity::Bad.label("halted")) }
+        @if lost_results > 0 { " " (Severity::Bad.label(&components::count(lost_results as usize, "lost result"))) }
+        @if context.state.is_batch_unplaceable(batch) { " " (Severity::Attention.label("unplaceable runs")) }
+    }
+}
+
+pub fn causes(batch: &Batch) -> String {
+    let causes: Vec<String> = batch.failures.iter().map(|(cause, count)| format!("{count} {}", RunCause::from(*cause))).collect();
+    causes.join(", ")
+}
+
+pub fn actions(context: &PageContext, batch: &Batch, lost_results: u32) -> Markup {
     let (namespace, id) = (&*batch.parent.namespace, &*batch.id);
     let target = format!("{id}@{namespace}");
     let hidden = [("namespace", namespace), ("batch", id)];

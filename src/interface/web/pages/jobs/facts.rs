@@ -162,6 +162,7 @@ pub fn header(context: &PageContext, job: &Job, condition: &JobCondition, tab: T
             "Launched by",
             job.parent().filter(|parent| state.job(parent).is_some()).map(|parent| components::job(&parent)).unwrap_or_default(),
         ),
+        ("Batch", super::records::batch_of_job(state, job)),
         ("Parameters", super::records::parameters_of_job(state, job)),
         ("Type", html! { (job.job_type.name()) span class="quiet" { " · priority " (job.priority) } }),
         (

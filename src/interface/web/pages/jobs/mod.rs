@@ -1,6 +1,7 @@
 //! The list of jobs with their states and their usage.
 
 pub(crate) mod actions;
+pub(crate) mod batch;
 mod batches;
 pub(crate) mod deployment;
 pub(crate) mod details;

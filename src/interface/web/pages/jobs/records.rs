@@ -124,7 +124,7 @@ fn record(state: &VisibleState, run: &Run) -> Markup {
         ("Input files", html! { @for name in run.inputs.keys() { code { (name) } " " } }),
         ("Image", html! { (run.image) }),
         ("Launched by", html! { @if state.job(&parent).is_some() { (components::job(&parent)) } @else { (run.job) } }),
-        ("Batch", html! { @if let Some(item) = &run.batch { code { (item.id) } } }),
+        ("Batch", html! { @if let Some(item) = &run.batch { (batch_link(state, &run.namespace, &item.id)) } }),
         ("Launched", launch_time(run)),
         ("Duration", html! { (duration(run).unwrap_or_default()) }),
         ("Peak memory", html! { @if let Some(size) = run.peak_memory_mb { (size) " MiB" } }),
@@ -144,11 +144,22 @@ pub fn parameters_of_job(state: &VisibleState, job: &Job) -> Markup {
     state.run_of_job(job).as_ref().map(parameters).unwrap_or_default()
 }
 
+/// Empty unless the job is a run of a batch.
+pub fn batch_of_job(state: &VisibleState, job: &Job) -> Markup {
+    let item = job.run.as_ref().and_then(|spec| spec.batch.as_ref());
+    item.map(|item| batch_link(state, &job.key.namespace, &item.batch)).unwrap_or_default()
+}
+
+/// Only the ID if the batch is gone or hidden.
+fn batch_link(state: &VisibleState, namespace: &str, id: &str) -> Markup {
+    html! { @if state.batch(namespace, id).is_some() { (components::batch(namespace, id)) } @else { code { (id) } } }
+}
+
 fn parameters(run: &Run) -> Markup {
     html! { @for (name, value) in &run.meta { code { (name) "=" (value) } " " } }
 }
 
-fn key_of(run: &Run) -> JobKey {
+pub fn key_of(run: &Run) -> JobKey {
     JobKey::new(run.namespace.as_str(), run.id.as_str())
 }
 
@@ -168,6 +179,6 @@ fn job_command(verb: &str, key: &JobKey) -> Markup {
     components::command(&format!("pannier job {verb} {}", components::job_arguments(key)))
 }
 
-fn unreadable(error: &RequestError) -> Markup {
+pub fn unreadable(error: &RequestError) -> Markup {
     html! { p { (Severity::Attention.label("The records cannot be read:")) " " (error.message) } }
 }
