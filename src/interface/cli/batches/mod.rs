@@ -2,6 +2,8 @@
 
 mod console;
 mod lines;
+mod lists;
+mod placeholders;
 mod printer;
 pub mod progress;
 pub mod render;

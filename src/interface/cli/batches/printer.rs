@@ -14,7 +14,7 @@ use crate::style::printable;
 use pannier_client::Client;
 use pannier_util::shell::namespace_flag;
 use pannier_wire::types::run::Run;
-use pannier_wire::types::status::RunStatus;
+use pannier_wire::types::status::{RunCause, RunStatus};
 
 /// A message quotes this many characters of a line.
 const QUOTED_CHARACTERS: usize = 60;
@@ -45,6 +45,8 @@ pub struct Printer<'a> {
     /// By position. Empty if this command has not started the batch.
     lines: &'a [Line<'a>],
     pub tally: Tally,
+    /// Whether the next run that is out of memory is followed by advice on `-memory`.
+    pub suggests_memory_flag: bool,
 }
 
 impl OutputFlags {
@@ -77,7 +79,7 @@ impl Tally {
 
 impl<'a> Printer<'a> {
     pub fn new(client: &'a Client, flags: &'a OutputFlags, lines: &'a [Line<'a>]) -> Self {
-        Self { client, flags, lines, tally: Tally::default() }
+        Self { client, flags, lines, tally: Tally::default(), suggests_memory_flag: false }
     }
 
     /// # Errors
@@ -102,6 +104,10 @@ impl<'a> Printer<'a> {
         self.tally.incomplete += u32::from(!gaps.is_empty());
         for problem in failure(run).into_iter().chain(gaps) {
             note(&printable(&format!("{}: {problem}", name(position, self.lines, run))));
+        }
+        if self.suggests_memory_flag && run.cause == Some(RunCause::OutOfMemory) {
+            self.suggests_memory_flag = false;
+            note("To give each run more memory, repeat the command with a higher -memory, in MiB");
         }
         Ok(())
     }

@@ -127,7 +127,8 @@ fn list_command(batch: &Batch, status: &str) -> String {
 /// What to do about the failed runs.
 pub fn advice(batch: &Batch) -> String {
     let (list, retry) = (list_command(batch, "failed"), command("retry", &batch.namespace, &batch.id));
-    let also = if batch.halted { ", and the runs that were cancelled when the batch reached its limit of failures" } else { "" };
+    let has_cancelled = batch.halted && batch.counts.cancelled > 0;
+    let also = if has_cancelled { ", and the runs that were cancelled when the batch reached its limit of failures" } else { "" };
     format!("`{list}` lists the failed runs\n`{retry}` repeats them{also}")
 }
 
@@ -142,6 +143,14 @@ mod tests {
         let text = status(&serde_json::from_value(batch).unwrap(), Style::PLAIN);
         for part in ["3 of 10 succeeded, 1 failed, 6 queued", "timed-out  1", "pannier batch retry -namespace lab b1"] {
             assert!(text.contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_advice_after_a_halt_names_cancelled_runs_only_if_there_are_some() {
+        for cancelled in [0, 1] {
+            let batch = serde_json::json!({"ID": "b1", "Halted": true, "Counts": {"Failed": 1, "Cancelled": cancelled}});
+            assert_eq!(advice(&serde_json::from_value(batch).unwrap()).contains("cancelled"), cancelled > 0);
         }
     }
 

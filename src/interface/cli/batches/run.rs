@@ -1,4 +1,4 @@
-//! `batch run`: one run for each line of standard input, as with GNU parallel.
+//! `batch run`: one run for each line of standard input or each combination of lists, as with GNU parallel.
 
 use std::io::IsTerminal as _;
 use std::num::NonZeroU32;
@@ -10,7 +10,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 
 use super::console::note;
-use super::lines::{Line, LineUse};
+use super::lines::{Line, LineUse, numbered};
 use super::printer::{OutputFlags, Printer};
 use super::run_flags::RunFlags;
 use super::submission::Submission;
@@ -33,12 +33,20 @@ use pannier_wire::types::run::{Batch, BatchRequest, RunRequest};
 Examples:
   pannier batch run -image alpine -- sh -c 'echo $((LINE * LINE))' < numbers.txt
   pannier batch run -image curlimages/curl -max-running 4 -max-failures 10 -- -sI https://{}/ < hosts.txt
-  pannier batch run -image python:3 -input fit.py -download out -- sh -c 'python $PANNIER_INPUT_DIR/fit.py \"$LINE\"' < seeds.txt
+  pannier batch run -image alpine -- echo {1} {2} ::: a b ::: 1 2
+  pannier batch run -image python:3 -input fit.py -download out -- python /alloc/input/fit.py {} < seeds.txt
   pannier batch run -job encode -detach < films.txt
 
-Each run has its line in $LINE, and in place of {} in the arguments. Without {}, the line is the last argument, unless the
-command is a shell with -c. Such a script must use \"$LINE\" instead of {}. Blank lines are skipped.
+Each run has its line in $LINE, and in place of {} or {1} in the arguments. Blank lines are skipped.
+With lists after :::, standard input is not read, and each combination is a run; the last list changes fastest.
+Its values are in {1}, {2}, ... and $ARG1, $ARG2, ..., and its line is the values joined by spaces.
+Only {} and {N} are replaced, and {N} only if there is such a value; ${1}, {.}, {/} and {#} stay as they are.
+Without a placeholder, the line or the values are the last arguments, unless the command is a shell with -c.
+Such a script must use the variables: a placeholder in it is refused, but {N} in single quotes is plain text.
 With -job, a line has the parameters of a run, as for `job dispatch -batch`.
+
+A run's output is printed after its end. `pannier logs -f -job RUN` shows it live, and
+`pannier job runs -batch BATCH` lists the runs.
 
 Ctrl-C cancels the batch. The exit code is 1 unless all runs succeed, and 2 if they do but output or files are missing.")]
 pub struct RunArgs {
@@ -51,7 +59,7 @@ pub struct RunArgs {
     /// The program and its arguments, as after the image in `docker run`
     #[arg(value_name = "COMMAND", last = true, conflicts_with = "job")]
     command: Vec<String>,
-    /// File or directory for $PANNIER_INPUT_DIR of each run, at most 256 MiB; may be given several times
+    /// File or directory for $PANNIER_INPUT_DIR of each run (/alloc/input in a container), at most 256 MiB; may be given several times
     #[arg(long, value_name = "PATH")]
     input: Vec<PathBuf>,
     #[command(flatten)]
@@ -59,7 +67,7 @@ pub struct RunArgs {
     /// Run at most this many at once
     #[arg(long, value_name = "COUNT")]
     max_running: Option<NonZeroU32>,
-    /// Start no further run after this many have failed
+    /// Start no further run after this many have failed; running runs finish, so use it with -max-running
     #[arg(long, value_name = "COUNT")]
     max_failures: Option<NonZeroU32>,
     /// Print the id of the batch, and return without waiting
@@ -76,9 +84,16 @@ impl RunArgs {
         let mut interrupts = Interrupts::listen_in_foreground()?;
         let session = self.connection.open()?;
         let line_use = if self.job.is_some() { LineUse::Dispatch } else { LineUse::of_command(&self.command)? };
-        let defaults = RunRequest { command: line_use.shared_command(), ..self.shared.defaults()? };
-        let Some(input) = interrupts.until_first(Box::pin(read_input())).await.transpose()? else { return Ok(Exit::Interrupted) };
-        let lines = line_use.lines(&input)?;
+        let defaults = RunRequest { command: line_use.shared_command(), ..self.shared.defaults(&line_use.variables())? };
+        let (combinations, input);
+        let lines = if let Some(lists) = line_use.lists() {
+            combinations = lists.texts();
+            numbered(&combinations)
+        } else {
+            let Some(text) = interrupts.until_first(Box::pin(read_input())).await.transpose()? else { return Ok(Exit::Interrupted) };
+            input = text;
+            line_use.lines(&input)?
+        };
         self.output.prepare_download(lines.len())?;
 
         let prepared = interrupts.until_first(Box::pin(self.prepare(&session, defaults))).await;
@@ -115,7 +130,8 @@ impl RunArgs {
 
     async fn print_results(&self, client: &Client, batch: &Batch, lines: &[Line<'_>], interrupts: &mut Interrupts) -> Outcome {
         note(&format!("Started {}", batch.id));
-        let printer = Printer::new(client, &self.output, lines);
+        let mut printer = Printer::new(client, &self.output, lines);
+        printer.suggests_memory_flag = self.image.is_some();
         let printing = Box::pin(results::print_until_ended(client, batch, ResultOrder::InTurn, printer));
         if let Some(outcome) = interrupts.until_first(printing).await {
             return outcome;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Args;
 
-use super::lines::VARIABLE;
 use crate::jobs::dispatch::meta_of;
 use pannier_util::go_duration;
 use pannier_wire::types::run::{RunRequest, RunSecret, RunVolume};
@@ -54,8 +53,8 @@ impl RunFlags {
     /// The defaults of the batch, without what to run and without inputs.
     ///
     /// # Errors
-    /// A flag sets the variable of the line, or metadata is invalid.
-    pub fn defaults(&self) -> anyhow::Result<RunRequest> {
+    /// A flag sets one of the `reserved` variables, or metadata is invalid.
+    pub fn defaults(&self, reserved: &[String]) -> anyhow::Result<RunRequest> {
         let defaults = RunRequest {
             env: self.env.iter().cloned().collect(),
             secrets: self.secret.iter().cloned().collect(),
@@ -71,8 +70,10 @@ impl RunFlags {
             priority: self.priority.unwrap_or(0),
             ..RunRequest::default()
         };
-        let hides_line = defaults.env.contains_key(VARIABLE) || defaults.secrets.contains_key(VARIABLE);
-        ensure!(!hides_line, "the variable {VARIABLE} has the line of each run: choose another name");
+        for name in reserved {
+            let is_set = defaults.env.contains_key(name) || defaults.secrets.contains_key(name);
+            ensure!(!is_set, "the variable {name} has the input of each run: choose another name");
+        }
         Ok(defaults)
     }
 }
