@@ -67,6 +67,7 @@ pub fn is_automatic(job: &Job) -> bool {
 pub fn check_state(world: &World, state: &State) -> Result<(), Violation> {
     for (app, record) in world.apps.iter().enumerate() {
         batches::check_cancellations(world, state, app)?;
+        batches::check_limits(world, state, app)?;
         // A source changes the job some time after its owner's push. `sources` judges that.
         if record.app.has(Feature::Source) {
             continue;

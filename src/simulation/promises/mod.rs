@@ -40,6 +40,8 @@ pub enum Breach {
     PlacedAfterCancellation,
     LostRecord,
     UntrueRecord,
+    TooManyAdmitted,
+    UncountedResult,
     OldSecret,
     TooManyStopped,
     TooManyRunning,
@@ -96,7 +98,7 @@ impl Breach {
         match self {
             Panic | Consensus | InvalidState => "sound",
             WrongJob | StaleRead | ValidRequestRefused | RunsTwice | OldSecret => "confirmed",
-            PlacedAfterCancellation | LostRecord | UntrueRecord => "confirmed",
+            PlacedAfterCancellation | LostRecord | UntrueRecord | TooManyAdmitted | UncountedResult => "confirmed",
             TooManyStopped | TooManyRunning | StoppedWhileNeeded | StoppedForUnprovedRelease | NeedlessRestart => "planned",
             HeldNodeChanged | StageSkipped | WindowIgnored => "held",
             MixedReleases | OpenRelease | BadReleaseStays | UntrueOutcome | StartedBeforeDependency | StepKilled => "whole",

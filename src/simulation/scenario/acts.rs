@@ -39,6 +39,7 @@ pub enum JobAct {
     Restore,
     /// Cancels the open release of a project.
     Cancel,
+    /// Has `2 + choice % 5` runs. If `choice / 5 % 6` is 1, 2 or 3, that is its `MaxRunning`.
     DispatchBatch,
     CancelBatch,
     /// Retries the failed runs of a batch, and with an odd choice also the cancelled ones.

@@ -1,5 +1,6 @@
 //! What the owner of a parameterized job does with batches.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,18 +9,19 @@ use tokio::sync::watch;
 use super::client::{Handler, Refusal};
 use super::owner::{Owner, submitter};
 use crate::os::START_TIME;
-use crate::promises::batches::{self, ConfirmedBatch, Item};
+use crate::promises::batches::{self, ConfirmedBatch, Item, Reading};
 use crate::promises::{Breach, Violation};
 use crate::scenario::job_key;
 use crate::tasks::FLAKY;
 use crate::world::World;
-use pannier_model::run::RunRecord;
+use pannier_model::batch::BatchLimits;
+use pannier_model::run::{RunParameters, RunRecord, RunStatus};
 use pannier_model::run_archive::RunQuery;
 use pannier_model::{Text, namespace};
 use pannier_server::garbage::{self, GarbageConfig};
 use pannier_server::{Server, ServerError};
 use pannier_state::Command;
-use pannier_state::batch_requests::{CancelBatch, DispatchBatch, RetryBatch};
+use pannier_state::batch_requests::{BatchRun, CancelBatch, DispatchBatch, RetryBatch, RunSource, StartBatch};
 use pannier_state::command::Collected;
 use pannier_state::requests::{DispatchInput, Request};
 
@@ -30,8 +32,45 @@ const PAGE: usize = 3;
 const ARCHIVE_TIME: Duration = Duration::from_secs(3);
 
 impl Owner {
+    pub(super) async fn begin_batch(&mut self, choice: usize) {
+        let runs = 2 + choice % 5;
+        let max_running = NonZeroU32::new(choice as u32 / 5 % 6).filter(|limit| limit.get() <= 3);
+        match max_running {
+            Some(limit) => Box::pin(self.start_batch(runs, limit)).await,
+            None => Box::pin(self.dispatch_batch(runs)).await,
+        }
+    }
+
+    /// The cluster refuses this if the job is stopped, or if it cannot tell yet that all servers know limits.
+    async fn start_batch(&mut self, runs: usize, max_running: NonZeroU32) {
+        let orders: Vec<String> = (0..runs).map(|position| self.order(position)).collect();
+        let run = |order: &String| {
+            let parameters = RunParameters { meta: [("order".into(), order.as_str().into())].into(), ..RunParameters::default() };
+            BatchRun { parameters, idempotency_token: None }
+        };
+        let parent = job_key(self.app);
+        let request = StartBatch {
+            namespace: parent.namespace.clone(),
+            source: RunSource::Job(parent.id.clone()),
+            batch: None,
+            runs: orders.iter().map(run).collect(),
+            limits: BatchLimits { max_running: Some(max_running), max_failures: None },
+            submitter: submitter(),
+        };
+        let Ok(response) = self.ask(request).await else { return };
+        let mut world = self.world();
+        let id = match response {
+            Ok(started) => started.batch,
+            Err(refused) => return world.report(Violation::of_app(Breach::ValidRequestRefused, self.app, refused)),
+        };
+        world.tell(format_args!("  {id} has {runs} runs, {max_running} at a time"));
+        let items = orders.into_iter().map(|order| Item { order, first_run: None }).collect();
+        let batch = ConfirmedBatch { id, items, max_running: Some(max_running), ..ConfirmedBatch::default() };
+        world.apps[self.app].requests.batches.push(batch);
+    }
+
     /// The cluster refuses the runs of a stopped job.
-    pub(super) async fn dispatch_batch(&mut self, runs: usize) {
+    async fn dispatch_batch(&mut self, runs: usize) {
         let orders: Vec<String> = (0..runs).map(|position| self.order(position)).collect();
         let input = |order: &String| DispatchInput { meta: [("order".into(), order.as_str().into())].into(), ..DispatchInput::default() };
         let dispatches = orders.iter().map(input).collect();
@@ -49,7 +88,7 @@ impl Owner {
         let mut items = Vec::new();
         for (order, outcome) in orders.into_iter().zip(response.outcomes) {
             match outcome {
-                Ok(run) => items.push(Item { order, first_run: run.job_id }),
+                Ok(run) => items.push(Item { order, first_run: Some(run.job_id) }),
                 Err(error) => world.report(Violation::of_app(Breach::ValidRequestRefused, self.app, error)),
             }
         }
@@ -86,7 +125,7 @@ impl Owner {
         self.expect_success(self.client.submit(Command::CollectGarbage { collected }).await);
     }
 
-    /// Checks the records before and after a last collection. The batches must have ended.
+    /// Checks the records and the results before and after a last collection. The batches must have ended.
     pub(super) async fn audit_batches(&self) {
         self.check_records().await;
         self.collect_runs().await;
@@ -96,19 +135,22 @@ impl Owner {
 
     async fn check_records(&self) {
         let app = self.app;
-        let (sender, records) = watch::channel(Vec::new());
+        let (sender, receiver) = watch::channel(None);
         let handler = Handler::Write(Arc::new(move |server: Arc<Server>| {
             let sender = sender.clone();
             Box::pin(async move {
-                sender.send_replace(Box::pin(read_records(&server, app)).await?);
+                let reading = Box::pin(read_runs(&server, app)).await?;
+                sender.send_replace(Some(reading));
                 Ok(())
             })
         }));
         self.expect_success(self.client.send(self.client.prepare(handler)).await);
-        let records: Vec<RunRecord> = records.borrow().clone();
+        let reading: Option<Reading> = receiver.borrow().clone();
+        let Some(reading) = reading else { return };
         let mut world = self.world();
-        world.tell(format_args!("app-{app} has {} records", records.len()));
-        if let Err(violation) = batches::check_records(&world, app, &records) {
+        world.tell(format_args!("app-{app} has {} records", reading.records.len()));
+        let outcome = batches::check_records(&world, app, &reading.records).and_then(|()| batches::check_results(&world, app, &reading));
+        if let Err(violation) = outcome {
             world.report(violation);
         }
     }
@@ -149,6 +191,14 @@ fn ended_runs(world: &World, app: usize) -> Collected {
     evaluations.retain(|id| state.evaluation(*id).is_some_and(|evaluation| jobs.contains(&evaluation.job)));
     allocations.retain(|id| state.allocation(*id).is_some_and(|allocation| jobs.contains(&allocation.job.key)));
     Collected { jobs, evaluations, allocations, ..Collected::default() }
+}
+
+async fn read_runs(server: &Server, app: usize) -> Result<Reading, ServerError> {
+    let records = Box::pin(read_records(server, app)).await?;
+    let succeeded: Vec<RunRecord> = records.iter().filter(|record| record.status == RunStatus::Succeeded).cloned().collect();
+    let outputs = Box::pin(server.read_outputs(&succeeded)).await;
+    let unreadable = succeeded.into_iter().zip(outputs).filter_map(|(record, output)| Some((record.key.id, output.err()?))).collect();
+    Ok(Reading { records, unreadable, state: server.store().load() })
 }
 
 /// The records of a segment that cannot be read are missing in the result.

@@ -114,7 +114,7 @@ impl Owner {
             JobAct::ChangeSecret => self.set_secret("valid").await,
             JobAct::MistypeSecret => self.set_secret(MISTYPED).await,
             JobAct::Dispatch => self.dispatch(1 + choice % 4).await,
-            JobAct::DispatchBatch => self.dispatch_batch(2 + choice % 5).await,
+            JobAct::DispatchBatch => self.begin_batch(choice).await,
             JobAct::CancelBatch => self.cancel_batch(choice).await,
             JobAct::RetryBatch => self.retry_batch(choice).await,
             JobAct::CollectRuns => self.collect_runs().await,
