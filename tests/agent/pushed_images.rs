@@ -323,6 +323,8 @@ fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
     succeeded(&crash::output(compose("two", &["up", "-d"]).env("CONTAINERS_STORAGE_CONF", &new_machine)));
     assert!(word().contains("WORD=one"));
     assert!(succeeded(&crash::output(&mut compose("two", &["run", "-T", "--build", "web", "/busybox", "env"]))).contains("WORD=two"));
+    succeeded(&crash::output(&mut compose("two", &["up", "-d"])));
+    assert!(word().contains("WORD=one"), "the build of a command has made `up` build");
     succeeded(&crash::output(&mut compose("two", &["up", "-d", "--build"])));
     assert!(word().contains("WORD=two"));
 

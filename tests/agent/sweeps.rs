@@ -145,6 +145,23 @@ fn two_calls_run_a_sweep_and_read_its_results() {
 }
 
 #[test]
+fn a_run_that_was_retried_with_success_is_no_problem() {
+    let Some(agent) = agent_with_image() else { return };
+    let id = start(
+        &agent,
+        &json!({"Runs": [{"Image": IMAGE, "Command": ["sh", "-c", "exit $CODE"], "Secrets": {"CODE": {"Path": "sweep", "Key": "code"}}}]}),
+    );
+    agent.cli_ok(&["var", "put", "sweep", "code=1"]);
+    assert_eq!(await_end(&agent, &id)["Status"], "failed");
+    assert!(agent.cli_ok(&["status"]).contains("exit code 1"));
+    agent.cli_ok(&["var", "put", "-force", "sweep", "code=0"]);
+    agent.cli_ok(&["batch", "retry", &id]);
+    assert_eq!(await_end(&agent, &id)["Status"], "succeeded");
+    let status = agent.cli_ok(&["status"]);
+    assert!(!status.contains("exit code 1"), "{status}");
+}
+
+#[test]
 fn entries_are_laid_over_the_defaults_and_get_literal_text_stdin_a_directory_and_a_secret() {
     let Some(agent) = agent_with_image() else { return };
     let mut archive = tar::Builder::new(Vec::new());

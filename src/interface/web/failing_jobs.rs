@@ -8,6 +8,7 @@ use crate::page_context::PageContext;
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Principal, Resource};
 use pannier_model::newest_runs::{EndedRun, NewestRuns};
+use pannier_model::run::IMAGE_RUNS;
 use pannier_model::{Job, JobKey, JobStatus};
 use pannier_util::sync::lock;
 use pannier_wire::types::status::ConditionStatus;
@@ -37,7 +38,12 @@ impl FailingJobs {
 
 /// A run counts as the job that launched it.
 pub fn counted_as(job: &Job) -> JobKey {
-    job.parent().unwrap_or_else(|| job.key.clone())
+    launcher(job).unwrap_or_else(|| job.key.clone())
+}
+
+/// The parent of a run, or the job that stands for the batches of images.
+fn launcher(job: &Job) -> Option<JobKey> {
+    job.parent().or_else(|| job.batch_item().map(|_| JobKey::new(job.key.namespace.clone(), IMAGE_RUNS)))
 }
 
 /// All jobs and runs. Of the runs of a job that have ended, only the newest ones count.
@@ -47,7 +53,7 @@ pub fn without_earlier_runs(state: &VisibleState) -> impl Iterator<Item = &Arc<J
 }
 
 fn ended_run(state: &VisibleState, job: &Job) -> Option<EndedRun<JobKey>> {
-    let parent = job.parent().filter(|_| job.status == JobStatus::Dead)?;
+    let parent = launcher(job).filter(|_| job.status == JobStatus::Dead)?;
     Some(EndedRun { parent, create_index: job.create_index, batch_index: state.batch_index(job) })
 }
 

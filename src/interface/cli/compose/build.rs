@@ -127,8 +127,10 @@ impl BuildFlags {
             return Ok(None);
         }
         let builder = require_builder(&service)?;
-        build_service(&builder, &service, &[])?;
         let repository = own_name.rsplit_once(':').map_or(own_name.as_str(), |(repository, _)| repository);
+        // The builder keeps the service's image, too. Without it, the next `up` would build.
+        let service = Service { image: format!("{repository}:compose-run"), ..service };
+        build_service(&builder, &service, &[])?;
         let name = temporary_job::new_id(&format!("{repository}:run-"));
         let id = Box::pin(push(client, &builder, &service.image, name.clone())).await?;
         let pinned_name = PushedImage { id: id.as_str().into(), ..PushedImage::default() }.pinned_name(&own_name);

@@ -177,7 +177,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
 fn current(jobs: &[JobListStub]) -> Vec<&JobListStub> {
     let parents = jobs.iter().filter(|job| !job.stop && (job.periodic || job.parameterized_job));
     let parents: BTreeSet<_> = parents.map(|job| (&job.namespace, &job.id)).collect();
-    let runs = jobs.iter().filter(|job| !job.stop && parents.contains(&(&job.namespace, &job.parent_id)));
+    let runs = jobs.iter().filter(|job| !job.stop && (job.in_image_batch || parents.contains(&(&job.namespace, &job.parent_id))));
     let newest = NewestRuns::among(runs.filter_map(JobListStub::ended_run));
     jobs.iter().filter(|job| job.ended_run().is_none_or(|run| newest.contains(&run))).collect()
 }

@@ -17,6 +17,7 @@ use super::null_as_default;
 use super::status::{JobStatus, JobType};
 use pannier_model::JobKey;
 use pannier_model::newest_runs::EndedRun;
+use pannier_model::run::IMAGE_RUNS;
 
 /// One row of `GET /v1/jobs`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -51,6 +52,9 @@ pub struct JobListStub {
     /// The index at which the batch of this run was created (pannier's own). Absent after a retry has taken the run's place.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_index: Option<u64>,
+    /// Whether it is a run of a batch of images, which has no parent (pannier's own).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_image_batch: bool,
     /// Unix time in nanoseconds.
     pub submit_time: i64,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "BTreeMap::is_empty")]
@@ -60,10 +64,11 @@ pub struct JobListStub {
 impl JobListStub {
     /// `None` unless this is a run that has ended.
     pub fn ended_run(&self) -> Option<EndedRun<JobKey>> {
-        if self.parent_id.is_empty() || self.status != JobStatus::Dead {
+        let parent_id = if self.in_image_batch { IMAGE_RUNS } else { self.parent_id.as_str() };
+        if parent_id.is_empty() || self.status != JobStatus::Dead {
             return None;
         }
-        let parent = JobKey::new(self.namespace.as_str(), self.parent_id.as_str());
+        let parent = JobKey::new(self.namespace.as_str(), parent_id);
         Some(EndedRun { parent, create_index: self.create_index, batch_index: self.batch_index })
     }
 }
