@@ -142,6 +142,9 @@ fn two_calls_run_a_sweep_and_read_its_results() {
     let output = batch_run(&agent, &["-image", IMAGE, "--", "echo", "<{}>"], "two words\n$(id) ${NOMAD_DC}\n");
     assert!(output.status.success(), "{output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "<two words>\n<$(id) ${NOMAD_DC}>\n");
+
+    let output = batch_run(&agent, &["-image", IMAGE, "-stdin", "-", "--", "grep", "-c", ":::", "a", "b"], "a\nab\n");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "2\n1\n", "{output:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::num::NonZeroU32;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -35,10 +35,11 @@ Examples:
   pannier batch run -image curlimages/curl -max-running 4 -max-failures 10 -- -sI https://{}/ < hosts.txt
   pannier batch run -image alpine -- echo {1} {2} ::: a b ::: 1 2
   pannier batch run -image python:3 -input fit.py -download out -- python /alloc/input/fit.py {} < seeds.txt
+  pannier batch run -image alpine -stdin - -- grep -c {} ::: error warning < app.log
   pannier batch run -job encode -detach < films.txt
 
 Each run has its line in $LINE, and in place of {} or {1} in the arguments. Blank lines are skipped.
-With lists after :::, standard input is not read, and each combination is a run; the last list changes fastest.
+With lists after :::, no lines are read, and each combination is a run; the last list changes fastest.
 Its values are in {1}, {2}, ... and $ARG1, $ARG2, ..., and its line is the values joined by spaces.
 Only {} and {N} are replaced, and {N} only if there is such a value; ${1}, {.}, {/} and {#} stay as they are.
 Without a placeholder, the line or the values are the last arguments, unless the command is a shell with -c.
@@ -62,6 +63,9 @@ pub struct RunArgs {
     /// File or directory for $PANNIER_INPUT_DIR of each run (/alloc/input in a container), at most 256 MiB; may be given several times
     #[arg(long, value_name = "PATH")]
     input: Vec<PathBuf>,
+    /// Text file for the standard input of each run, at most 64 KiB; with lists after :::, - is this command's standard input
+    #[arg(long, value_name = "FILE")]
+    stdin: Option<PathBuf>,
     #[command(flatten)]
     shared: RunFlags,
     /// Run at most this many at once
@@ -84,7 +88,13 @@ impl RunArgs {
         let mut interrupts = Interrupts::listen_in_foreground()?;
         let session = self.connection.open()?;
         let line_use = if self.job.is_some() { LineUse::Dispatch } else { LineUse::of_command(&self.command)? };
-        let defaults = RunRequest { command: line_use.shared_command(), ..self.shared.defaults(&line_use.variables())? };
+        let mut defaults = RunRequest { command: line_use.shared_command(), ..self.shared.defaults(&line_use.variables())? };
+        if let Some(path) = &self.stdin {
+            let Some(text) = interrupts.until_first(Box::pin(read_stdin_of_runs(path, &line_use))).await else {
+                return Ok(Exit::Interrupted);
+            };
+            defaults.stdin = text?;
+        }
         let (combinations, input);
         let lines = if let Some(lists) = line_use.lists() {
             combinations = lists.texts();
@@ -149,6 +159,16 @@ async fn read_input() -> anyhow::Result<String> {
     );
     let bytes = stdin::read_to_end().await.context("cannot read standard input")?;
     text_file::source(&bytes).context("cannot read standard input")
+}
+
+async fn read_stdin_of_runs(path: &Path, line_use: &LineUse) -> anyhow::Result<String> {
+    let bytes = if path == Path::new("-") {
+        ensure!(line_use.lists().is_some(), "standard input has the lines of the runs: give -stdin a file, or put the values after :::");
+        stdin::read_to_end().await.context("cannot read standard input")?
+    } else {
+        std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?
+    };
+    String::from_utf8(bytes).context("-stdin takes only UTF-8 text; send other files with -input")
 }
 
 /// Sends all lines. Returns `None` after Ctrl-C. A batch that has got only some of its lines is cancelled, unless it has halted.
