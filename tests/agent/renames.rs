@@ -28,11 +28,12 @@ fn a_renamed_database_never_runs_twice_and_keeps_its_name_after_a_rollback() {
     write("db", &image);
     project.ok(&["up", "--wait"]);
     write("pg", &format!("{image}-typo"));
-    project.fails(&["up", "--wait"]);
+    project.fails(&["up", "--wait", "--remove-orphans"]);
     assert!(project.agent.allocations("shop").iter().all(|row| row["TaskGroup"] != "pg"));
     assert_eq!(log("db"), "start\n");
     write("pg", &image);
-    project.ok(&["up", "--wait"]);
+    assert!(project.fails(&["up", "--wait"]).contains("--remove-orphans"));
+    project.ok(&["up", "--wait", "--remove-orphans"]);
     assert_eq!(log("pg"), "start\nstop\nstart\n");
 }
 
@@ -50,7 +51,7 @@ fn a_renamed_site_serves_until_its_successor_is_ready() {
             "x-pannier": {"hosts": ["shop.test"], "port": 80, "ingress": {"tls": "off"}},
         });
         project.write("compose.yaml", &json!({"name": "shop", "services": {name: service}}).to_string());
-        project.ok(&["up", "-d"]);
+        project.ok(&["up", "-d", "--remove-orphans"]);
     };
     let make_ready = |name: &str| {
         project.ok(&["exec", "-T", name, "sh", "-c", &format!("echo -n {name} > /tmp/index.html")]);

@@ -26,7 +26,8 @@ impl Draft<'_> {
     }
 }
 
-/// Whether `group` has begun to use what only one of the two can have: a fixed port, a name, a host, or data that is not shared.
+/// Whether `group` has begun to use what only one of the two can have: a fixed port, a name, a host, or data that is not declared as
+/// shared. One image proves too little here: a renamed database has the image of its backup service.
 pub(crate) fn excludes((job, group): (&Job, &TaskGroup), (old, other): (&Job, &TaskGroup)) -> bool {
     let hosts = |group: &TaskGroup| group.ingresses().flat_map(|routed| routed.ingress.hosts.clone()).collect::<BTreeSet<_>>();
     let collides = |group: &TaskGroup| {
@@ -34,7 +35,7 @@ pub(crate) fn excludes((job, group): (&Job, &TaskGroup), (old, other): (&Job, &T
         !fixed_ports(group).is_disjoint(&fixed_ports(other))
             || !hosts(group).is_disjoint(&hosts(other))
             || group.aliases().any(|alias| other.aliases().any(|known| known == alias))
-            || common_data.any(|source| !job.shares_data(group, source))
+            || common_data.any(|source| job.declared_sharing(source) != Some(true))
     };
     collides(group) && !old.group(&group.name).is_some_and(collides)
 }
