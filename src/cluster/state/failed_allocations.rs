@@ -1,11 +1,12 @@
 //! An index of the failed allocations that have no replacement, so that controllers need not read all allocations to find them.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use super::State;
-use pannier_model::{AllocId, Allocation, JobKey};
+use super::{State, visits};
+use pannier_model::{AllocId, Allocation, Job, JobKey};
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct FailedAllocations(OrdSet<(JobKey, AllocId)>);
@@ -30,10 +31,21 @@ fn is_unreplaced_failure(row: &Allocation) -> bool {
 }
 
 impl State {
+    /// The jobs for which [`Self::failed_allocations_of_job`] finds any, by namespace and id.
+    pub fn jobs_with_failed_allocations(&self) -> impl Iterator<Item = &Arc<Job>> {
+        let entries = &self.failed_allocations.0;
+        let first = entries.get_min().map(|(key, _)| key);
+        let keys = std::iter::successors(first, move |key| {
+            let last_of_job = (JobKey::clone(key), AllocId(u128::MAX));
+            entries.range((Bound::Excluded(last_of_job), Bound::Unbounded)).next().map(|(next, _)| next)
+        });
+        keys.inspect(visits::note).filter_map(|key| self.jobs.get(key))
+    }
+
     /// The allocations of the job that have failed, are still wanted and have no replacement, by id.
     pub fn failed_allocations_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Allocation>> {
         let range = (key.clone(), AllocId(0))..=(key.clone(), AllocId(u128::MAX));
-        self.failed_allocations.0.range(range).filter_map(|(_, id)| self.allocations.get(id))
+        self.failed_allocations.0.range(range).inspect(visits::note).filter_map(|(_, id)| self.allocations.get(id))
     }
 }
 
@@ -51,6 +63,7 @@ mod tests {
         for state in [state, &restarted] {
             let found: Vec<AllocId> = state.failed_allocations_of_job(key).map(|row| row.id).collect();
             assert_eq!(found, expected);
+            assert_eq!(state.jobs_with_failed_allocations().count(), usize::from(!expected.is_empty()));
             assert_eq!(state.failed_allocations.0.len(), expected.len());
         }
     }

@@ -91,7 +91,7 @@ impl Routes {
 impl State {
     /// The jobs that have routes, oldest first.
     pub fn routed_jobs(&self) -> impl Iterator<Item = &Arc<Job>> {
-        self.routes.jobs.iter().filter_map(|(_, key)| self.jobs.get(key))
+        self.routes.jobs.iter().inspect(crate::visits::note).filter_map(|(_, key)| self.jobs.get(key))
     }
 
     /// The nodes with the ingress on that are not down.

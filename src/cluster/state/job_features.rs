@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use crate::State;
+use crate::{State, visits};
 use pannier_model::{Job, JobKey, JobType};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +69,7 @@ impl State {
 
     fn jobs_with_from(&self, feature: JobFeature, first: JobKey) -> impl Iterator<Item = &Arc<Job>> {
         let entries = self.jobs_by_feature.0.range((feature, first)..).take_while(move |(other, _)| *other == feature);
-        entries.filter_map(|(_, key)| self.jobs.get(key))
+        entries.inspect(visits::note).filter_map(|(_, key)| self.jobs.get(key))
     }
 }
 

@@ -92,6 +92,6 @@ impl State {
     pub fn sampled_jobs(&self) -> impl Iterator<Item = &Arc<Job>> {
         let sample = &self.job_sample;
         let waiting = sample.queues.values().flat_map(|runs| runs.iter().take(SAMPLED_PER_QUEUE)).map(|(_, key)| key);
-        sample.others.iter().chain(waiting).filter_map(|key| self.jobs.get(key))
+        sample.others.iter().chain(waiting).inspect(crate::visits::note).filter_map(|key| self.jobs.get(key))
     }
 }

@@ -150,6 +150,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         evaluations_by_job: _,
         open_evaluations: _,
         deployments_by_job: _,
+        deployment_index: _,
         downloads_by_purpose: _,
         creation_order: _,
         requests: _,
@@ -331,6 +332,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, unindexed: &mut Vec<
         Row::Deployment(row) => {
             state.deployments_by_job.insert((row.job.key.clone(), row.id));
             state.creation_order.deployments.insert((row.create_index, row.id));
+            state.deployment_index.index(None, Some(&row));
             state.deployments.insert(row.id, row);
         }
         Row::Request(index, id) => {

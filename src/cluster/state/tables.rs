@@ -9,6 +9,7 @@ use super::allocation_ids::AllocationIds;
 use super::allocation_table::AllocationTable;
 use super::chunked_set::ChunkedSet;
 use super::claims::ClaimIndex;
+use super::deployment_index::DeploymentIndex;
 use super::failed_allocations::FailedAllocations;
 use super::ingress::Routes;
 use super::job_features::JobsByFeature;
@@ -24,6 +25,7 @@ use super::specifications::Specifications;
 use super::start_failures::StartFailures;
 use super::summary::ChildCounts;
 use super::text_interner::TextInterner;
+use super::visits;
 use super::volumes::VolumeIndex;
 use super::workflows::Workflows;
 use pannier_model::autopilot::AutopilotConfig;
@@ -94,6 +96,7 @@ pub struct State {
     pub(super) open_evaluations: OrdSet<EvalId>,
     pub(super) deployments: OrdMap<DeploymentId, Arc<Deployment>>,
     pub(super) deployments_by_job: OrdSet<(JobKey, DeploymentId)>,
+    pub(super) deployment_index: DeploymentIndex,
     pub(super) creation_order: CreationOrder,
     pub(super) scheduler_config: SchedulerConfig,
     pub(super) objects: Objects,
@@ -162,7 +165,7 @@ impl State {
 
     /// The variables whose path begins with `prefix`, by namespace and path.
     pub fn variables(&self, prefix: &str) -> impl Iterator<Item = &Arc<Variable>> {
-        self.variables.values().filter(move |row| row.key.path.starts_with(prefix))
+        self.variables.values().inspect(visits::note).filter(move |row| row.key.path.starts_with(prefix))
     }
 
     /// Keys that variables are encrypted with, oldest first; the last one encrypts.
@@ -195,18 +198,22 @@ impl State {
 
     /// All jobs by namespace and id. Each run is a job, so work that repeats should use [`Self::jobs_with`].
     pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Arc<Job>> {
-        self.jobs.values()
+        self.jobs.values().inspect(visits::note)
     }
 
     /// The jobs that a periodic or parameterized job launched, by id.
     pub fn children(&self, parent: &JobKey) -> impl Iterator<Item = &Arc<Job>> {
         let first = (parent.clone(), JobKey::new("", ""));
-        self.children.range(first..).take_while(move |(of, _)| of == parent).filter_map(|(_, child)| self.jobs.get(child))
+        self.children
+            .range(first..)
+            .take_while(move |(of, _)| of == parent)
+            .inspect(visits::note)
+            .filter_map(|(_, child)| self.jobs.get(child))
     }
 
     /// Every job that a schedule launches and that is not stopped, with the time up to which its launches are settled.
     pub fn periodic_jobs(&self) -> impl Iterator<Item = (&Arc<Job>, Timestamp)> {
-        let jobs = self.launches.iter().filter_map(|(key, settled)| Some((self.jobs.get(key)?, *settled)));
+        let jobs = self.launches.iter().inspect(visits::note).filter_map(|(key, settled)| Some((self.jobs.get(key)?, *settled)));
         jobs.filter(|(job, _)| job.is_scheduled())
     }
 
@@ -256,7 +263,7 @@ impl State {
     }
 
     pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> {
-        self.nodes.values()
+        self.nodes.values().inspect(visits::note)
     }
 
     pub fn allocation(&self, id: AllocId) -> Option<&Arc<Allocation>> {
@@ -269,23 +276,33 @@ impl State {
     }
 
     pub fn allocations(&self) -> impl DoubleEndedIterator<Item = &Arc<Allocation>> {
-        self.allocations.values()
+        self.allocations.values().inspect(visits::note)
     }
 
     /// Allocations of the job with this name, including those of an earlier job with the same name.
     pub fn allocations_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Allocation>> {
-        self.allocations_by_job.get(key).into_iter().flat_map(AllocationIds::iter).filter_map(|id| self.allocations.get(id))
+        self.allocations_by_job
+            .get(key)
+            .into_iter()
+            .flat_map(AllocationIds::iter)
+            .inspect(visits::note)
+            .filter_map(|id| self.allocations.get(id))
     }
 
     /// Sorted by the index of the last change that the node must act on.
     pub fn allocations_on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Allocation>> {
-        self.allocations_by_node.get(&node).into_iter().flat_map(ChunkedSet::iter).filter_map(|(_, id)| self.allocations.get(id))
+        self.allocations_by_node
+            .get(&node)
+            .into_iter()
+            .flat_map(ChunkedSet::iter)
+            .inspect(visits::note)
+            .filter_map(|(_, id)| self.allocations.get(id))
     }
 
     /// The allocations on a node with a change after `index` that the node must act on.
     pub fn allocations_changed_on_node(&self, node: NodeId, index: u64) -> impl Iterator<Item = &Arc<Allocation>> {
         let changed = self.allocations_by_node.get(&node).into_iter().flat_map(move |rows| rows.iter_from((index + 1, AllocId(0))));
-        self.allocations.get_each(changed.map(|(_, id)| *id)).flatten()
+        self.allocations.get_each(changed.map(|(_, id)| *id)).flatten().inspect(visits::note)
     }
 
     /// The resources that all allocations and volumes together hold on a registered node.
@@ -309,17 +326,17 @@ impl State {
     }
 
     pub fn evaluations(&self) -> impl DoubleEndedIterator<Item = &Arc<Evaluation>> {
-        self.evaluations.values()
+        self.evaluations.values().inspect(visits::note)
     }
 
     pub fn evaluations_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Evaluation>> {
         let range = (key.clone(), EvalId(0))..=(key.clone(), EvalId(u128::MAX));
-        self.evaluations_by_job.range(range).filter_map(|(_, id)| self.evaluations.get(id))
+        self.evaluations_by_job.range(range).inspect(visits::note).filter_map(|(_, id)| self.evaluations.get(id))
     }
 
     /// Pending and blocked evaluations.
     pub fn open_evaluations(&self) -> impl Iterator<Item = &Arc<Evaluation>> {
-        self.open_evaluations.iter().filter_map(|id| self.evaluations.get(id))
+        self.open_evaluations.iter().inspect(visits::note).filter_map(|id| self.evaluations.get(id))
     }
 
     pub fn deployment(&self, id: DeploymentId) -> Option<&Arc<Deployment>> {
@@ -327,11 +344,11 @@ impl State {
     }
 
     pub fn deployments(&self) -> impl DoubleEndedIterator<Item = &Arc<Deployment>> {
-        self.deployments.values()
+        self.deployments.values().inspect(visits::note)
     }
 
     pub fn deployments_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Deployment>> {
         let range = (key.clone(), DeploymentId(0))..=(key.clone(), DeploymentId(u128::MAX));
-        self.deployments_by_job.range(range).filter_map(|(_, id)| self.deployments.get(id))
+        self.deployments_by_job.range(range).inspect(visits::note).filter_map(|(_, id)| self.deployments.get(id))
     }
 }

@@ -62,7 +62,10 @@ impl RoundError {
 
 /// Runs a controller until its task is cancelled. All controllers have one type of future, so they share tokio's code for a task.
 pub(super) fn run<C: Controller>(server: Arc<Server>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { rounds::<C, _>(&server, &*server).await })
+    let task: BoxFuture<'static, ()> = Box::pin(async move { rounds::<C, _>(&server, &*server).await });
+    #[cfg(test)]
+    let task = crate::tests::visited_rows::counted(C::NAME, task);
+    task
 }
 
 /// Runs a controller of another crate whenever this server leads. Returns when the server shuts down.

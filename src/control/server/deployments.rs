@@ -154,7 +154,7 @@ fn overdue(state: &State, now: Timestamp) -> (Vec<Evaluation>, Option<Timestamp>
     let view = View(state);
     let mut evaluations = Vec::new();
     let mut next: Option<Timestamp> = None;
-    for deployment in state.deployments().filter(|row| row.status == DeploymentStatus::Running) {
+    for deployment in state.running_deployments() {
         // A healthy instance may end. This changes the deadline without changing the deployment, so the deadline is computed again
         // regularly.
         next = next.into_iter().chain([now + POLL_INTERVAL]).min();

@@ -10,6 +10,7 @@ mod results;
 mod single_commit;
 mod submission_cost;
 mod ties;
+pub(crate) mod visited_rows;
 mod volume_placement;
 mod workflows;
 
@@ -60,9 +61,13 @@ impl Lone {
     }
 
     async fn start_in(directory: tempfile::TempDir, seal_keys: Vec<Arc<SealKey>>) -> Self {
+        Self::start_configured(directory, |config| config.seal_keys = seal_keys).await
+    }
+
+    async fn start_configured(directory: tempfile::TempDir, configure: impl FnOnce(&mut ServerConfig)) -> Self {
         let raft = Raft::open(RaftConfig::new(directory.path())).await.unwrap();
         let mut loops = JoinSet::new();
-        let config = ServerConfig {
+        let mut config = ServerConfig {
             metrics: Arc::default(),
             backup_staging: Default::default(),
             files_dir: directory.path().join("files"),
@@ -76,11 +81,12 @@ impl Lone {
             ingress_nodes: None,
             api_hosts: Vec::new(),
             address_programs: Default::default(),
-            seal_keys,
+            seal_keys: Vec::new(),
             oidc_issuer: None,
             datacenter: "dc1".into(),
             http_port: 4646,
         };
+        configure(&mut config);
         let server = Server::start(raft, config, &mut loops);
         Self { running: Running { server: Arc::clone(&server), loops }, server, directory }
     }

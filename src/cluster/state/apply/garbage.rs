@@ -35,6 +35,7 @@ impl Transaction<'_> {
                 continue;
             }
             self.state.deployments.remove(id);
+            self.state.deployment_index.index(Some(&row), None);
             self.state.deployments_by_job.remove(&(row.job.key.clone(), *id));
             self.state.creation_order.deployments.remove(&(row.create_index, *id));
             self.changes.push(Change::Deployment { before: Some(row), after: None });

@@ -32,7 +32,7 @@ impl State {
         }
         restored.security = security;
         restored.objects = restored.objects.with_cluster_data_of(&self.objects);
-        restored.volume_index.copies = self.volume_index.copies.clone();
+        restored.volume_index.keep_copies_of(&self.volume_index);
         restored.requests = self.requests.clone();
         restored.requests_by_index = self.requests_by_index.clone();
         restored.staged_restore = Default::default();

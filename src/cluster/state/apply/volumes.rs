@@ -85,7 +85,10 @@ impl Transaction<'_> {
         let mut evaluated: BTreeSet<JobKey> = unaffected.into_iter().cloned().collect();
         for (before, after) in changes {
             let Some(volume) = after.as_ref().or(before.as_ref()) else { continue };
-            let reserved = |row: &Option<Arc<Volume>>| row.as_ref().map(|row| (row.node, row.reserved_disk()));
+            // A recount reads all volumes and allocations of the node, and most volumes reserve nothing.
+            let reserved = |row: &Option<Arc<Volume>>| {
+                row.as_ref().map(|row| (row.node, row.reserved_disk())).filter(|(_, disk)| *disk != MebiBytes::ZERO)
+            };
             if reserved(&before) != reserved(&after) {
                 before.iter().chain(&after).for_each(|row| self.state.recount_usage(row.node));
             }

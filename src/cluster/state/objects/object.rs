@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{AnyObject, AnyWrite, Objects, Table, Write};
-use crate::{Change, Rejection, State};
+use crate::{Change, Rejection, State, visits};
 
 /// A stored object. It is a struct with the fields `create_index` and `modify_index`, which the state sets.
 ///
@@ -94,7 +94,7 @@ impl State {
 
     /// All objects of a type, by key.
     pub fn objects<T: Listed>(&self) -> impl DoubleEndedIterator<Item = &Arc<T>> {
-        T::rows(&self.objects).values().filter_map(T::from_any)
+        T::rows(&self.objects).values().inspect(visits::note).filter_map(T::from_any)
     }
 }
 

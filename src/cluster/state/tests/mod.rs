@@ -17,6 +17,7 @@ mod replicas;
 mod restore;
 mod services;
 mod variables;
+mod volume_indexes;
 
 use super::command::{Command, Rejection, Reply, Request};
 use super::{Changes, State};

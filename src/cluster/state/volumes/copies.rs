@@ -1,24 +1,14 @@
 //! Compares the volumes of the state with the copies that the nodes have reported.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use imbl::OrdSet;
-
-use crate::State;
 use crate::explanation::namespace_flag;
+use crate::{State, VolumeFeature, visits};
 use pannier_model::volume::VolumeStatus;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::volume_copy::{NodeCopies, VolumeCopy};
 use pannier_model::{NodeId, NodeStatus, Text, Volume, VolumeId};
-
-#[derive(Clone, Default, PartialEq)]
-pub(crate) struct CopyIndex {
-    by_volume: OrdSet<(VolumeId, NodeId)>,
-    /// The namespace and the name in the copy's record.
-    by_name: OrdSet<(Text, Text, VolumeId, NodeId)>,
-    /// The part of `by_volume` that tells of a generation after the first one. Most volumes were never moved or restored.
-    later_generations: OrdSet<(VolumeId, NodeId)>,
-}
 
 /// A copy with the report that has it.
 #[derive(Clone, Copy, Debug)]
@@ -40,38 +30,9 @@ pub enum Conflict<'a> {
     UsedAfterDeletion(ListedCopy<'a>),
 }
 
-impl CopyIndex {
-    pub(crate) fn add(&mut self, row: &NodeCopies) {
-        self.by_volume.extend(row.copies.iter().map(|copy| (copy.volume, row.node)));
-        self.by_name.extend(Self::names(row));
-        self.later_generations.extend(Self::with_later_generation(row));
-    }
-
-    pub(crate) fn remove(&mut self, row: &NodeCopies) {
-        row.copies.iter().for_each(|copy| _ = self.by_volume.remove(&(copy.volume, row.node)));
-        Self::names(row).for_each(|key| _ = self.by_name.remove(&key));
-        Self::with_later_generation(row).for_each(|key| _ = self.later_generations.remove(&key));
-    }
-
-    fn with_later_generation(row: &NodeCopies) -> impl Iterator<Item = (VolumeId, NodeId)> {
-        row.copies.iter().filter(|copy| copy.generation() > 0 || copy.is_replaced()).map(|copy| (copy.volume, row.node))
-    }
-
-    fn has_later_generation(&self, id: VolumeId) -> bool {
-        self.later_generations.range((id, NodeId(0))..=(id, NodeId(u128::MAX))).next().is_some()
-    }
-
-    fn names(row: &NodeCopies) -> impl Iterator<Item = (Text, Text, VolumeId, NodeId)> {
-        row.copies
-            .iter()
-            .filter_map(VolumeCopy::recorded)
-            .map(|volume| (volume.namespace.clone(), volume.name.clone(), volume.id, row.node))
-    }
-}
-
 impl<'a> ListedCopy<'a> {
     pub fn all_of(list: &'a NodeCopies) -> impl Iterator<Item = Self> {
-        list.copies.iter().map(move |copy| Self { list, copy })
+        list.copies.iter().inspect(visits::note).map(move |copy| Self { list, copy })
     }
 
     pub fn is_discarded(&self) -> bool {
@@ -136,6 +97,16 @@ impl State {
         self.objects::<NodeCopies>().flat_map(|list| ListedCopy::all_of(list))
     }
 
+    /// The reports that have a retired or expired copy, by node.
+    pub fn lists_with_retired_copies(&self) -> impl Iterator<Item = &Arc<NodeCopies>> {
+        self.volume_index.copies.retiring.iter().inspect(visits::note).filter_map(|node| self.object::<NodeCopies>(node))
+    }
+
+    /// The reports that have a copy which a standby has received, by node.
+    pub fn lists_with_received_copies(&self) -> impl Iterator<Item = &Arc<NodeCopies>> {
+        self.volume_index.copies.receiving.iter().inspect(visits::note).filter_map(|node| self.object::<NodeCopies>(node))
+    }
+
     pub fn copies_of_volume(&self, id: VolumeId) -> impl Iterator<Item = ListedCopy<'_>> {
         let nodes = self.volume_index.copies.by_volume.range((id, NodeId(0))..=(id, NodeId(u128::MAX)));
         nodes.flat_map(move |(_, node)| self.copies_on(*node, id))
@@ -177,7 +148,20 @@ impl State {
         numbers.fold(volume.generation().max(self.index() as u32), u32::max)
     }
 
-    /// While there is one, no task uses the volume and none of its data is removed.
+    /// The volumes that record a conflict, and the live ones for which [`Self::volume_conflict`] may find one, by id.
+    pub fn conflict_candidates(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        let index = &self.volume_index;
+        let mut ids: BTreeSet<VolumeId> = self.volumes_with(VolumeFeature::Conflict).map(|volume| volume.id).collect();
+        ids.extend(index.copies.later_generations.iter().inspect(visits::note).map(|(id, _)| *id));
+        let unknown_copies = index.unknown.iter().inspect(visits::note).flat_map(|id| self.copies_of_volume(*id));
+        for unknown in unknown_copies.filter_map(|listed| listed.copy.recorded()) {
+            ids.extend(self.volumes_named(&unknown.namespace, &unknown.name).map(|volume| volume.id));
+        }
+        ids.into_iter().filter_map(|id| self.volume(id))
+    }
+
+    /// While there is one, no task uses the volume and none of its data is removed. A new kind of conflict also belongs in
+    /// [`Self::conflict_candidates`].
     pub fn volume_conflict(&self, volume: &Volume) -> Option<Conflict<'_>> {
         if volume.is_deleted() {
             return self.conflict_with_own_copies(volume);
@@ -243,30 +227,5 @@ impl State {
     pub fn has_current_copies(&self, node: NodeId) -> bool {
         let mut copies = self.object::<NodeCopies>(&node).into_iter().flat_map(|list| ListedCopy::all_of(list));
         copies.any(|listed| listed.is_current() && self.is_newest_copy(listed))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use pannier_model::volume_copy::CopyRecord;
-    use pannier_util::clock::Timestamp;
-
-    #[test]
-    fn the_index_knows_the_volumes_with_a_later_generation() {
-        let id = VolumeId(1);
-        let first = Volume::new(id, "default".into(), "data".into(), NodeId(1), Timestamp(1));
-        for (number, adopted_generation, replaced_by, is_later) in [(0, 0, 0, false), (2, 0, 0, true), (0, 2, 0, true), (0, 0, 2, true)] {
-            let volume = Arc::new(Volume { copy: number, adopted_generation, ..first.clone() });
-            let record = CopyRecord { volume, seen_at: 1, replaced_by, copied_at: None };
-            let copy = VolumeCopy { volume: id, number, path: "/data".into(), retired_at: None, record: Some(record) };
-            let row = NodeCopies { copies: vec![copy], ..NodeCopies::new(NodeId(2), "other".into()) };
-            let mut index = CopyIndex::default();
-            index.add(&row);
-            assert_eq!(index.has_later_generation(id), is_later);
-            assert!(!index.has_later_generation(VolumeId(2)));
-            index.remove(&row);
-            assert!(!index.has_later_generation(id));
-        }
     }
 }

@@ -2,6 +2,8 @@
 
 pub mod adoption;
 pub mod copies;
+mod copy_index;
+pub(crate) mod features;
 pub mod retention;
 pub mod standby_copies;
 pub(crate) mod work;
@@ -10,9 +12,10 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
+use self::copy_index::CopyIndex;
+use self::features::VolumesByFeature;
 use super::sites::SiteIndex;
-use super::volume_copies::CopyIndex;
-use super::{Change, JobFeature, State};
+use super::{Change, JobFeature, State, visits};
 use pannier_model::group::VolumeRequest;
 use pannier_model::volume::VolumeClaim;
 use pannier_model::volume_access::{NamedVolumes, VolumeWriter, is_exclusive};
@@ -22,12 +25,16 @@ use pannier_model::{AllocClientStatus, Allocation, ClaimId, Job, MebiBytes, Node
 /// It is updated together with the rows, and no snapshot contains it.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct VolumeIndex {
+    ids: OrdSet<VolumeId>,
     /// Namespace, name and id.
     by_name: OrdSet<(Text, Text, VolumeId)>,
     by_node: OrdSet<(NodeId, VolumeId)>,
     by_standby: OrdSet<(NodeId, VolumeId)>,
+    by_feature: VolumesByFeature,
     claims: OrdSet<(VolumeId, ClaimId)>,
-    pub(super) copies: CopyIndex,
+    copies: CopyIndex,
+    /// The volumes that have a copy, but no row.
+    unknown: OrdSet<VolumeId>,
     pub(super) sites: SiteIndex,
 }
 
@@ -37,15 +44,17 @@ impl VolumeIndex {
         self.sites.note(change);
         if let Some(change) = change.of_object::<Volume>() {
             if let Some(row) = change.before {
+                self.ids.remove(&row.id);
+                self.by_feature.remove(row);
                 self.by_name.remove(&(row.namespace.clone(), row.name.clone(), row.id));
                 self.by_node.remove(&(row.node, row.id));
                 row.standby_nodes().for_each(|standby| _ = self.by_standby.remove(&(standby.node, row.id)));
+                self.settle_unknown(row.id);
             }
             change.after.into_iter().for_each(|row| self.add(row));
         }
         if let Some(change) = change.of_object::<NodeCopies>() {
-            change.before.into_iter().for_each(|row| self.copies.remove(row));
-            change.after.into_iter().for_each(|row| self.copies.add(row));
+            self.index_copies(change.before.map(Arc::as_ref), change.after.map(Arc::as_ref));
         }
         if let Some(change) = change.of_object::<VolumeClaim>() {
             if let Some(row) = change.before {
@@ -55,7 +64,33 @@ impl VolumeIndex {
         }
     }
 
+    /// To be called on the index of a restored state, which keeps the reports that the nodes have sent to the `running` one.
+    pub(super) fn keep_copies_of(&mut self, running: &Self) {
+        self.copies = running.copies.clone();
+        self.unknown.clear();
+        for (id, _) in &running.copies.by_volume {
+            self.settle_unknown(*id);
+        }
+    }
+
+    fn index_copies(&mut self, before: Option<&NodeCopies>, after: Option<&NodeCopies>) {
+        for id in self.copies.index(before, after) {
+            self.settle_unknown(id);
+        }
+    }
+
+    fn settle_unknown(&mut self, id: VolumeId) {
+        if self.copies.has_copy(id) && !self.ids.contains(&id) {
+            self.unknown.insert(id);
+        } else {
+            self.unknown.remove(&id);
+        }
+    }
+
     fn add(&mut self, row: &Volume) {
+        self.ids.insert(row.id);
+        self.unknown.remove(&row.id);
+        self.by_feature.add(row);
         self.by_name.insert((row.namespace.clone(), row.name.clone(), row.id));
         self.by_node.insert((row.node, row.id));
         self.by_standby.extend(row.standby_nodes().map(|standby| (standby.node, row.id)));
@@ -76,7 +111,9 @@ impl State {
     pub fn volumes_with_prefix(&self, namespace: &str, prefix: &str) -> impl Iterator<Item = &Arc<Volume>> + use<'_> {
         let (namespace, prefix) = (Text::from(namespace), Text::from(prefix));
         let rows = self.volume_index.by_name.range((namespace.clone(), prefix.clone(), VolumeId(0))..);
-        rows.take_while(move |(of, name, _)| *of == namespace && name.starts_with(&*prefix)).filter_map(|(.., id)| self.volume(*id))
+        rows.take_while(move |(of, name, _)| *of == namespace && name.starts_with(&*prefix))
+            .inspect(visits::note)
+            .filter_map(|(.., id)| self.volume(*id))
     }
 
     /// The volumes of this name, deleted ones included.
@@ -98,13 +135,13 @@ impl State {
     /// Deleted ones included.
     pub fn volumes_of_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Volume>> {
         let rows = self.volume_index.by_node.range((node, VolumeId(0))..=(node, VolumeId(u128::MAX)));
-        rows.filter_map(|(_, id)| self.volume(*id))
+        rows.inspect(visits::note).filter_map(|(_, id)| self.volume(*id))
     }
 
     /// The volumes for which the node is a standby.
     pub fn standby_volumes(&self, node: NodeId) -> impl Iterator<Item = &Arc<Volume>> {
         let rows = self.volume_index.by_standby.range((node, VolumeId(0))..=(node, VolumeId(u128::MAX)));
-        rows.filter_map(|(_, id)| self.volume(*id))
+        rows.inspect(visits::note).filter_map(|(_, id)| self.volume(*id))
     }
 
     pub fn claims_of_volume(&self, volume: VolumeId) -> impl Iterator<Item = &Arc<VolumeClaim>> {
@@ -198,7 +235,7 @@ impl State {
     pub(super) fn index_volumes(&mut self) {
         let mut index = VolumeIndex { sites: SiteIndex::of(self), ..VolumeIndex::default() };
         self.volumes().for_each(|volume| index.add(volume));
-        self.objects::<NodeCopies>().for_each(|row| index.copies.add(row));
+        self.objects::<NodeCopies>().for_each(|row| index.index_copies(None, Some(row)));
         index.claims = self.objects::<VolumeClaim>().map(|claim| (claim.volume, claim.id)).collect();
         let mut nodes: Vec<NodeId> = index.by_node.iter().map(|(node, _)| *node).collect();
         nodes.dedup();

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 pub use self::addresses::{OperatorUrl, Settings};
 use self::fetch::Fetcher;
 use crate::controller::{Controller, OnError, RoundError, changed};
+use crate::job_changes::relevant_job_changed;
 use crate::nodes::polls::{Poll, Polls};
 use crate::{Server, ServerError, evaluation_of};
 use pannier_autoscale::{Floor, Group, Obstacle, Outcome, Policy, Sample, Scaler};
@@ -86,7 +87,8 @@ struct Tracked {
 }
 
 pub(crate) struct PolicyScaler {
-    jobs: watch::Receiver<u64>,
+    /// The index of the state in which the last search has looked for policies.
+    examined: u64,
     config: watch::Receiver<u64>,
     /// Set while a change of the jobs waits for the next search.
     must_search: bool,
@@ -104,7 +106,7 @@ impl Controller for PolicyScaler {
 
     fn new(server: &Server) -> Self {
         Self {
-            jobs: server.store().watch_table(Table::Jobs),
+            examined: 0,
             config: server.store().watch_table(Table::SchedulerConfig),
             must_search: true,
             search_from: Instant::now(),
@@ -136,9 +138,9 @@ impl Controller for PolicyScaler {
         Ok(())
     }
 
-    async fn wait(&mut self, _: &Server) {
+    async fn wait(&mut self, server: &Server) {
         tokio::select! {
-            () = changed(&mut self.jobs), if !self.must_search => self.must_search = true,
+            () = relevant_job_changed(server.store(), self.examined, has_policy), if !self.must_search => self.must_search = true,
             () = changed(&mut self.config), if !self.must_search => self.must_search = true,
             measured = self.measuring.next() => self.measured = Some(measured),
             () = sleep_until(self.search_from), if self.must_search => {}
@@ -146,11 +148,15 @@ impl Controller for PolicyScaler {
     }
 }
 
+fn has_policy(job: &Job) -> bool {
+    job.groups.iter().any(|group| group.policy_scaling().is_some())
+}
+
 impl PolicyScaler {
     fn search(&mut self, server: &Arc<Server>, now: Instant) {
-        self.jobs.mark_unchanged();
         self.config.mark_unchanged();
         let (state, mut former) = (server.store().load(), std::mem::take(&mut self.groups));
+        self.examined = state.index();
         let jobs = state.jobs_with(JobFeature::NonBatchType).take_while(|_| state.scheduler_config().autoscaling);
         for job in jobs.filter(|job| !job.stop && job.job_type == JobType::Service) {
             for group in job.groups.iter().filter(|group| !group.run_once) {

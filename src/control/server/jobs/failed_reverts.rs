@@ -59,7 +59,7 @@ impl Controller for FailedReverts {
         self.awaits_recovery = false;
         let state = server.store().load();
         let mut due = Vec::new();
-        for deployment in state.deployments() {
+        for deployment in state.failed_deployments() {
             let Some(job) = unfinished_revert(&state, deployment) else { continue };
             self.awaits_recovery = true;
             match check_due(&state, job, deployment, Timestamp::now()) {

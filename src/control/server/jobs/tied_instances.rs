@@ -14,7 +14,7 @@ use crate::{Server, View, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::{Allocation, EvalTrigger, Job, JobType};
 use pannier_scheduler::is_tied;
-use pannier_state::{Command, JobFeature, State, Table};
+use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -42,7 +42,7 @@ impl Controller for TiedInstances {
         let retry = DesiredTransition { force_reschedule: true, ..DesiredTransition::default() };
         let mut transitions = Vec::new();
         let mut evaluations = Vec::new();
-        for job in state.jobs_with(JobFeature::NonBatchType) {
+        for job in state.jobs_with_failed_allocations().filter(|job| job.job_type != JobType::Batch) {
             let before = transitions.len();
             for failed in failed_allocations(&state, job) {
                 let Some(pause) = pause_before_replacement(&state, job, failed) else { continue };

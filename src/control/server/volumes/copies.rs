@@ -122,7 +122,7 @@ impl Controller for VolumeConflicts {
             .objects::<NodeCopies>()
             .filter(|list| list.discarded.is_empty() && state.node(list.node).is_none() && !state.has_current_copies(list.node));
         let removals = gone.map(|list| Write::<NodeCopies>::delete(list.node).if_index(Some(list.modify_index)).into());
-        let commands: Vec<Command> = state.volumes().filter_map(|volume| hold(&state, volume, now)).chain(removals).collect();
+        let commands: Vec<Command> = state.conflict_candidates().filter_map(|volume| hold(&state, volume, now)).chain(removals).collect();
         let mut result = Ok(());
         for command in commands {
             result = result.and(server.propose(command).await.map(drop));

@@ -17,7 +17,7 @@ use pannier_model::volume_copy::NodeCopies;
 use pannier_model::{NodeId, Text, VolumeId};
 use pannier_state::objects::Write;
 use pannier_state::volume_copies::ListedCopy;
-use pannier_state::{Command, State, Table};
+use pannier_state::{Command, State, Table, VolumeFeature};
 use pannier_util::clock::Timestamp;
 
 /// The time between two rounds while something is kept.
@@ -69,12 +69,13 @@ impl Kept {
     }
 
     pub(super) fn due(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
-        let mut deleted: Vec<_> = state.volumes().filter(|volume| volume.is_deleted() && state.volume_conflict(volume).is_none()).collect();
+        let mut deleted: Vec<_> = state.volumes_with(VolumeFeature::Deleted).filter(|volume| state.volume_conflict(volume).is_none()).collect();
         deleted.retain(|volume| !is_kept_for_site(state, volume));
         self.deleted.update(deleted.iter().filter_map(|volume| Some((volume.id, volume.deleted_at?))), now);
-        self.retired.update(state.listed_copies().filter_map(period_of), now);
+        let copies = state.lists_with_retired_copies().flat_map(|list| ListedCopy::all_of(list));
+        self.retired.update(copies.filter_map(period_of), now);
         let purges = deleted.into_iter().filter_map(|volume| self.purge(state, volume, now));
-        purges.chain(state.objects::<NodeCopies>().filter_map(|list| self.expire(state, list))).collect()
+        purges.chain(state.lists_with_retired_copies().filter_map(|list| self.expire(state, list))).collect()
     }
 
     fn purge(&self, state: &State, volume: &Volume, now: Timestamp) -> Option<Command> {

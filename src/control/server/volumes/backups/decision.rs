@@ -37,7 +37,7 @@ pub(super) struct Decision {
 
 pub(super) fn decide(state: &State, now: Timestamp) -> Decision {
     let mut decision = Decision::default();
-    for volume in state.volumes().filter(|volume| state.object::<Backups>(&BackupSubject::Volume(volume.id)).is_none()) {
+    for volume in state.backup_candidates().filter(|volume| state.object::<Backups>(&BackupSubject::Volume(volume.id)).is_none()) {
         decision.steps.extend(current_row(state, BackupSubject::Volume(volume.id), now).map(Step::Update));
     }
     for row in state.objects::<Backups>() {

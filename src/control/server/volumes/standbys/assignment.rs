@@ -12,7 +12,7 @@ use pannier_model::volume_copy::NodeCopies;
 use pannier_model::{NodeStatus, Volume};
 use pannier_state::objects::Write;
 use pannier_state::volume_copies::ListedCopy;
-use pannier_state::{Command, JobFeature, State};
+use pannier_state::{Command, JobFeature, State, VolumeFeature};
 use pannier_util::clock::Timestamp;
 
 /// Volumes that are used together, the oldest first, and the block that one of them has.
@@ -35,7 +35,7 @@ pub(super) fn wanted_sets(state: &State) -> Vec<Wanted<'_>> {
         .flat_map(|job| job.groups.iter().flat_map(|group| group.volumes.values()).map(move |request| (job, request)));
     let asked =
         asking.filter(|(_, request)| request.standby.is_some()).flat_map(|(job, request)| state.volumes_for(&job.key.namespace, request));
-    let mut candidates: Vec<_> = asked.chain(state.volumes().filter(|volume| volume.standby.is_some())).collect();
+    let mut candidates: Vec<_> = asked.chain(state.volumes_with(VolumeFeature::Standby)).collect();
     candidates.sort_by_key(|volume| (volume.create_index, volume.id));
     candidates.dedup_by_key(|volume| volume.id);
     let mut asked: Vec<_> = candidates
@@ -104,7 +104,7 @@ fn put(volume: &Volume, standby: Option<Arc<Standby>>, now: Timestamp) -> Write<
 /// Takes the standby from the volumes whose jobs no longer ask for one. While their node is away, a standby may have their only data.
 pub(super) fn removals(state: &State, wanted: &[Wanted<'_>], now: Timestamp) -> Vec<Command> {
     let kept: BTreeSet<_> = wanted.iter().flat_map(|set| &set.volumes).map(|volume| volume.id).collect();
-    let needless = state.volumes().filter(|volume| volume.standby.is_some() && !kept.contains(&volume.id) && is_settled(state, &[volume]));
+    let needless = state.volumes_with(VolumeFeature::Standby).filter(|volume| !kept.contains(&volume.id) && is_settled(state, &[volume]));
     needless.map(|volume| put(volume, None, now).into()).collect()
 }
 
@@ -156,5 +156,5 @@ pub(super) fn discards(state: &State) -> Vec<Command> {
             .then(|| NodeCopies { discarded: [&list.discarded[..], &needless].concat(), ..NodeCopies::clone(list) })?;
         Some(Write::put(changed).if_index(Some(list.modify_index)).into())
     };
-    state.objects::<NodeCopies>().filter_map(of_node).collect()
+    state.lists_with_received_copies().filter_map(of_node).collect()
 }

@@ -18,7 +18,7 @@ use crate::{Server, ServerError, downloads};
 use pannier_model::standby::{Standby, SwitchCause, SwitchPhase, TakeoverKind};
 use pannier_model::{NodeId, VolumeId};
 use pannier_state::objects::Write;
-use pannier_state::{Command, State, Table};
+use pannier_state::{Command, State, Table, VolumeFeature};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::sync::lock;
@@ -72,7 +72,7 @@ impl Controller for Standbys {
         self.jobs.mark_unchanged();
         self.volumes.mark_unchanged();
         self.copies.mark_unchanged();
-        let has_sets = server.store().load().volumes().any(|volume| volume.standby.is_some());
+        let has_sets = server.store().load().volumes_with(VolumeFeature::Standby).next().is_some();
         if has_sets {
             self.stores_switches = server.stores_switches().await;
         }
@@ -118,7 +118,8 @@ impl Controller for Standbys {
 }
 
 fn tick_for(state: &State) -> Option<Duration> {
-    let ticks = state.volumes().filter(|volume| !volume.is_deleted()).filter_map(|volume| match &volume.standby {
+    let volumes = state.volumes_with(VolumeFeature::Standby).chain(state.volumes_with(VolumeFeature::Image));
+    let ticks = volumes.filter(|volume| !volume.is_deleted()).filter_map(|volume| match &volume.standby {
         Some(standby) if standby.takeover.is_some() => Some(TAKEOVER_TICK),
         Some(_) => Some(TICK),
         None => conversion::has_needless_image(state, volume).then_some(ASSIGNMENT_INTERVAL),

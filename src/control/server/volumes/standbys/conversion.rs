@@ -10,7 +10,7 @@ use crate::volumes::moves::start::{self, used_together};
 use pannier_model::Volume;
 use pannier_model::standby::has_keeper;
 use pannier_model::volume_move::{MovePhase, VolumeMove};
-use pannier_state::State;
+use pannier_state::{State, VolumeFeature};
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 
@@ -68,7 +68,7 @@ pub(super) fn into_directories(state: &State, wanted: &[Wanted<'_>], now: Timest
             && state.node(volume.node).is_some_and(|node| has_keeper(node))
             && wanted.iter().flat_map(|set| &set.volumes).all(|member| member.id != volume.id)
     };
-    state.volumes().filter(is_due).find_map(|volume| {
+    state.volumes_with(VolumeFeature::Image).filter(is_due).find_map(|volume| {
         let together = used_together(state, volume);
         let changing: Vec<_> = together.iter().copied().filter(is_due).collect();
         convert(state, &changing, &together, now)

@@ -10,7 +10,7 @@ use pannier_model::volume::VolumeOperation;
 use pannier_model::{Node, NodeId, NodeStatus, Text, Volume, VolumeId};
 use pannier_state::objects::Write;
 use pannier_state::volume_copies::Conflict;
-use pannier_state::{Command, State};
+use pannier_state::{Command, State, VolumeFeature};
 use pannier_util::clock::Timestamp;
 
 /// How long a new volume may take to become a part of the copies of its set.
@@ -42,7 +42,7 @@ pub(super) struct Situation<'a> {
 impl<'a> Set<'a> {
     pub fn all(state: &'a State) -> Vec<Self> {
         let mut sets: BTreeMap<(VolumeId, NodeId), Self> = BTreeMap::new();
-        for volume in state.volumes().filter(|volume| !volume.is_deleted()) {
+        for volume in state.volumes_with(VolumeFeature::Standby).filter(|volume| !volume.is_deleted()) {
             let Some(standby) = volume.standby.as_deref() else { continue };
             sets.entry((standby.set, volume.node)).or_insert_with(|| Self { volumes: Vec::new(), standby }).volumes.push(volume);
         }
