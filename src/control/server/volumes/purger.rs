@@ -69,7 +69,8 @@ impl Kept {
     }
 
     pub(super) fn due(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
-        let mut deleted: Vec<_> = state.volumes_with(VolumeFeature::Deleted).filter(|volume| state.volume_conflict(volume).is_none()).collect();
+        let mut deleted: Vec<_> =
+            state.volumes_with(VolumeFeature::Deleted).filter(|volume| state.volume_conflict(volume).is_none()).collect();
         deleted.retain(|volume| !is_kept_for_site(state, volume));
         self.deleted.update(deleted.iter().filter_map(|volume| Some((volume.id, volume.deleted_at?))), now);
         let copies = state.lists_with_retired_copies().flat_map(|list| ListedCopy::all_of(list));
