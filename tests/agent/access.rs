@@ -86,7 +86,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/client/images/upload/{namespace}", "PUT /v1/inputs",
         "PUT /v1/jobs", "PUT DELETE /v1/job/{*id}", "PUT /v1/job/{*id}/evaluate", "PUT /v1/job/{*id}/dispatch",
         "PUT /v1/job/{*id}/retry", "PUT /v1/job/{*id}/restart", "PUT /v1/job/{*id}/restart/continue", "PUT /v1/job/{*id}/restart/cancel",
-        "PUT /v1/job/{*id}/restart/with-timeout",
+        "PUT /v1/job/{*id}/restart/extended",
         "GET /v1/client/allocation/{id}/network-probe", "GET /v1/client/allocation/{id}/refused-ports",
         "PUT /v1/alerts/silences", "DELETE /v1/alerts/silence/{id}",
         "PUT /v1/source/{name}/sync", "PUT /v1/source/{name}/pause", "PUT /v1/source/{name}/resume",

@@ -138,6 +138,43 @@ fn a_restart_halts_at_the_first_crash_and_goes_on_after_the_correction() {
 }
 
 #[test]
+fn a_restart_on_one_node_halts_at_the_first_crash() {
+    let web = Web::start();
+    let node = web.agent.allocations("web")[0]["NodeID"].as_str().expect("an id").to_owned();
+    web.create("broken");
+    let output = web.agent.cli(&["job", "restart", "-node", &node, "web"]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("pannier job restart -continue web"), "{output:?}");
+    assert_eq!(web.restarted(), 1);
+}
+
+#[test]
+fn a_hold_delays_the_restart_beside_a_stopped_replica_but_not_that_of_a_named_node() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let web = json!({"image": image, "command": ["sleep", "600"], "stop_signal": "SIGKILL", "deploy": {"replicas": 2}});
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+    project.ok(&["up", "--wait"]);
+    let replica = project.agent.allocations("shop")[0].clone();
+    let id = replica["ID"].as_str().expect("an id");
+    let node = replica["NodeID"].as_str().expect("an id");
+    project.agent.put(&format!("/v1/client/allocation/{id}/control"), &json!({"Action": "stop"}));
+    project.agent.wait("the stop", || project.ok(&["ps", "-a"]).contains("exited"));
+    project.agent.cli_ok(&["node", "hold", "-for", "1h", "-reason", "sale", node]);
+
+    let error = project.fails(&["restart", "web"]);
+    assert!(error.contains("waits for the end of the hold"), "{error}");
+
+    let printed = project.ok(&["restart", "--node", node, "web"]);
+    assert_eq!(printed.matches("Restarted web-").count(), 2, "{printed}");
+    assert_eq!(project.agent.get("/v1/job/shop/restart")[0]["Status"], "complete");
+    project.agent.cli_ok(&["node", "hold", "-end", node]);
+}
+
+#[test]
 fn a_restart_goes_on_when_its_command_is_killed() {
     let web = Web::start();
     web.create("slow");

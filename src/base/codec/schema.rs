@@ -174,6 +174,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("ReschedulePolicy", "on_exit_codes", 17),
     ("Maintenance", "drain", 18),
     ("RestartOptions", "kill_timeout", 18),
+    ("RestartOptions", "nodes", 18),
     ("RestartPolicy", "on_exit_codes", 17),
     ("Row", "JobResult", 4),
     ("Row", "Step", 7),

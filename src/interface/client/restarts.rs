@@ -8,12 +8,12 @@ use super::{ApiRequest, Client, ClientError, Indexed};
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest};
 
 impl Client {
-    /// Starts a restart. `None` if a server is of a release before 0.17, so that the caller has to restart each allocation.
+    /// Starts a restart. `None` if a server is too old for this request, so that the caller has to restart each allocation.
     pub async fn restart_job(&self, id: &str, request: &JobRestartRequest) -> Result<Option<JobRestart>, ClientError> {
         let mut path = vec!["job", id, "restart"];
-        // A leader of 0.17 would ignore the field.
-        if request.timeout.is_some() {
-            path.push("with-timeout");
+        // A leader of 0.17 would ignore these fields.
+        if request.timeout.is_some() || !request.nodes.is_empty() {
+            path.push("extended");
         }
         match self.put(ApiRequest::new(Method::PUT, &path), request).await {
             Ok(restart) => Ok(Some(restart)),

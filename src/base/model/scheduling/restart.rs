@@ -14,6 +14,9 @@ pub const SINCE: u32 = 17;
 /// The format level that added [`RestartOptions::kill_timeout`].
 pub const KILL_TIMEOUT_SINCE: u32 = 18;
 
+/// The format level that added [`RestartOptions::nodes`].
+pub const NODES_SINCE: u32 = 18;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Restart {
     pub job: JobKey,
@@ -68,6 +71,9 @@ pub struct RestartOptions {
     /// Replaces the `kill_timeout` of the tasks for this restart.
     #[serde(default)]
     pub kill_timeout: Option<Duration>,
+    /// Empty: all nodes. No hold, stage or window delays a restart on named nodes.
+    #[serde(default)]
+    pub nodes: Vec<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,7 +167,7 @@ impl Restart {
     }
 
     /// Whether the group's instance restarts as a container does in Docker: nothing delays it, and it is done when it has started.
-    /// That applies to a restart in order, if it has no other instance of the group.
+    /// That applies to a restart in order, if it has no other instance of the group. The leader also requires that the job has none.
     pub fn is_unobserved(&self, group: &Text) -> bool {
         self.options.in_order && self.instances.iter().filter(|instance| instance.slot.group == *group).count() == 1
     }

@@ -11,7 +11,7 @@ use crate::gate::{group_of, members_of};
 use pannier_model::event_cause::EventCause;
 use pannier_model::restart::{Cause, Restart, Slot, Wait};
 use pannier_model::verdict::{Failure, Health, Standing, Verdict};
-use pannier_model::{AllocId, Allocation, Job, Node, StopReason, TaskGroup, Text};
+use pannier_model::{AllocId, Allocation, Job, JobType, Node, NodeId, StopReason, TaskGroup, Text};
 use pannier_rpc::restart_turn::SettingChange;
 use pannier_scheduler::budget::{Act, Judge, Obstacle, Permits, Role, StopBudget};
 use pannier_state::State;
@@ -92,8 +92,8 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
             continue;
         }
         let group = if member.has_site_change { None } else { group_of(situation.state, situation.job, allocation) };
-        let budget =
-            group.and_then(|group| budgets.entry(&group.name).or_insert_with(|| budget(situation, group, queue, &exempt)).as_mut());
+        let budget = group
+            .and_then(|group| budgets.entry(&group.name).or_insert_with(|| budget(situation, restart, group, queue, &exempt)).as_mut());
         if let Some(budget) = budget
             && !budget.take(allocation.id)
         {
@@ -200,19 +200,25 @@ fn is_exempt(queue: &Queue, schedule: &Schedule<'_>, member: &Member<'_>) -> boo
 }
 
 /// `None` if the group's instances may all stop at once.
-fn budget(situation: Situation<'_>, group: &TaskGroup, queue: &Queue, exempt: &BTreeSet<AllocId>) -> Option<StopBudget> {
+fn budget(situation: Situation<'_>, restart: &Restart, group: &TaskGroup, queue: &Queue, exempt: &BTreeSet<AllocId>) -> Option<StopBudget> {
     let Situation { state, job, permits, now } = situation;
     let batch_size = queue.batch_size.map_or(0, |size| u32::try_from(size).unwrap_or(u32::MAX));
     let limit = group.update.as_ref().map_or(0, |update| update.max_parallel).max(batch_size);
     if limit == 0 || job.runs_to_end(group) {
         return None;
     }
+    let nodes = &restart.options.nodes;
     let role_of = |allocation: &Allocation, _: &Health| match allocation.id {
         id if exempt.contains(&id) => Role::Exempt,
         id if queue.waiting.contains(&id) => Role::Unchanged,
+        _ if !nodes.is_empty() && !nodes.contains(&allocation.node_id) => Role::Unchanged,
         _ => Role::Changed,
     };
-    let allocations = members_of(state, job, group);
+    // The instances of a system job serve their own site, so other sites neither stand in for the named nodes nor delay them.
+    let counts_all_sites = nodes.is_empty() || job.job_type != JobType::System;
+    let site_of = |id: NodeId| state.node(id).and_then(|node| node.site());
+    let sites: BTreeSet<Option<&str>> = nodes.iter().map(|id| site_of(*id)).collect();
+    let allocations = members_of(state, job, group).filter(|allocation| counts_all_sites || sites.contains(&site_of(allocation.node_id)));
     Some(Judge::new(&View(state), job, now).budget(Act::Restart(limit), group, allocations, permits, role_of))
 }
 

@@ -116,9 +116,20 @@ fn decide(state: &State, job: &Job, action: &RestartAction, now: Timestamp) -> R
 /// A new restart replaces one that has halted, or whose open instances it covers. It joins one that differs only in its groups.
 fn combine(earlier: &Restart, new: Restart) -> Result<Restart, Refusal> {
     let groups = &new.options.groups;
-    let is_covered = |instance: &RestartedInstance| groups.is_empty() || groups.contains(&instance.slot.group);
+    let is_for_all_nodes = new.options.nodes.is_empty();
+    let is_covered = |instance: &RestartedInstance| {
+        if is_for_all_nodes {
+            groups.is_empty() || groups.contains(&instance.slot.group)
+        } else {
+            new.instances.iter().any(|own| own.slot == instance.slot)
+        }
+    };
+    // A restart of some nodes may repair the failure, and must not end the restart of the others.
+    let earlier_nodes = &earlier.options.nodes;
+    let has_all_nodes =
+        is_for_all_nodes || (!earlier_nodes.is_empty() && earlier_nodes.iter().all(|node| new.options.nodes.contains(node)));
     let mut open = earlier.instances.iter().filter(|instance| matches!(instance.phase, Phase::Waiting | Phase::Ordered { .. }));
-    if open.all(is_covered) || matches!(earlier.wait, Some(Wait::Failure { .. })) {
+    if open.all(is_covered) || (has_all_nodes && matches!(earlier.wait, Some(Wait::Failure { .. }))) {
         return Ok(new);
     }
     let is_alike = new.options == RestartOptions { groups: groups.clone(), ..earlier.options.clone() };

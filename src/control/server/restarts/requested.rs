@@ -63,6 +63,7 @@ pub(super) fn start(state: &State, job: &Job, options: &RestartOptions, now: Tim
 
 fn is_chosen(state: &State, job: &Job, options: &RestartOptions, allocation: &Allocation) -> bool {
     let is_named = options.groups.is_empty() || options.groups.contains(&allocation.group);
+    let is_on_named_node = options.nodes.is_empty() || options.nodes.contains(&allocation.node_id);
     let can_start = match allocation.client_status {
         AllocClientStatus::Running => true,
         // Nothing replaces it, so it restarts when its node is back. In a restart in order, it would delay all later groups.
@@ -70,7 +71,7 @@ fn is_chosen(state: &State, job: &Job, options: &RestartOptions, allocation: &Al
         AllocClientStatus::Failed => is_wanted(state, job, &Slot::of(job, allocation)),
         _ => false,
     };
-    is_named && can_start && is_due(job, options, allocation)
+    is_named && is_on_named_node && can_start && is_due(job, options, allocation)
 }
 
 /// Whether there is something to restart. The restart would halt at a failed instance of a service, so that gets another try.
@@ -132,6 +133,16 @@ pub fn current_group(restart: &Restart) -> Option<&Text> {
     restart.options.in_order.then_some(&first_open.slot.group)
 }
 
+/// Whether the group has a single instance that [`Restart::is_unobserved`] applies to. A replica counts even if it does not run.
+fn is_unobserved(Situation { state, job, .. }: Situation<'_>, restart: &Restart, group: &Text) -> bool {
+    if !restart.is_unobserved(group) || job.group(group).is_some_and(|group| group.count > 1) {
+        return false;
+    }
+    let instances = state.allocations_of_job(&job.key).filter(|allocation| allocation.group == *group && allocation.is_current());
+    let slots: BTreeSet<Slot> = instances.map(|allocation| Slot::of(job, allocation)).collect();
+    slots.len() <= 1
+}
+
 /// The instances of the current batch.
 pub fn ordered(restart: &Restart) -> impl Iterator<Item = AllocId> {
     restart.instances.iter().filter(|instance| matches!(instance.phase, Phase::Ordered { .. })).map(|instance| instance.alloc)
@@ -156,7 +167,7 @@ impl Step {
                 }
                 Phase::Waiting if own.is_none_or(|own| !is_due(job, options, own)) => Progress::Ended(Phase::Skipped),
                 Phase::Ordered { at, start } => {
-                    let is_unobserved = before.is_unobserved(&instance.slot.group);
+                    let is_unobserved = is_unobserved(situation, before, &instance.slot.group);
                     Order { situation, options, instance, at, start, is_unobserved }.progress(newest.get(&instance.slot).copied())
                 }
                 _ => continue,
@@ -188,7 +199,7 @@ impl Step {
 
     fn start_batch(&mut self, situation: Situation<'_>, waiting: BTreeSet<AllocId>, last_wait: Option<Wait>) {
         let restart = &mut self.restart;
-        let is_unobserved = current_group(restart).is_some_and(|group| restart.is_unobserved(group));
+        let is_unobserved = current_group(restart).is_some_and(|group| is_unobserved(situation, restart, group));
         let is_reachable = |id: &AllocId| situation.state.allocation(*id).is_some_and(|own| !situation.state.is_suspect(own));
         let granted = if is_unobserved {
             waiting

@@ -1,4 +1,5 @@
 //! What holds, stages and windows mean for a restart. It brings new settings or a newer image, so it is treated like a release.
+//! None of them delays a restart on nodes that the user has named.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +55,10 @@ pub struct Schedule<'a> {
 impl<'a> Schedule<'a> {
     pub fn of(situation: Situation<'a>, restart: &'a Restart, queue: &Queue, members: &[Member<'_>], halt: Option<Wait>) -> Self {
         let staging = situation.job.staging.as_deref();
-        let stages = staging.map_or_else(|| Staging::default().all_stages(), Staging::all_stages);
+        let stages = match staging {
+            Some(staging) if restart.options.nodes.is_empty() => staging.all_stages(),
+            _ => Staging::default().all_stages(),
+        };
         let mut schedule = Self {
             staging,
             restart,
@@ -97,9 +101,14 @@ impl<'a> Schedule<'a> {
         has_gone_back(member) && self.takes_part(member) && !self.excuses(member)
     }
 
+    /// The end of the node's hold, if that delays this restart.
+    fn held_until(&self, node: &Node) -> Option<Timestamp> {
+        if self.restart.options.nodes.is_empty() { node.hold_at(self.now).map(|hold| hold.until) } else { None }
+    }
+
     /// Offline and held nodes neither block a stage nor prove it.
     fn takes_part(&self, member: &Member<'_>) -> bool {
-        !member.is_away && member.node.hold_at(self.now).is_none() && !member.is_tolerated
+        !member.is_away && self.held_until(member.node).is_none() && !member.is_tolerated
     }
 
     fn note_result(&mut self, member: &Member<'_>) {
@@ -187,7 +196,7 @@ impl<'a> Schedule<'a> {
     pub fn excuses(&self, member: &Member<'_>) -> bool {
         let stage = self.map.stage_of(member.node);
         let is_allowed = self.stages[stage].max_failures > 0 && !self.has_excess_failures(stage);
-        is_allowed || fails_only_its_site(member) || stage > self.open || (member.is_waiting && member.node.hold_at(self.now).is_some())
+        is_allowed || fails_only_its_site(member) || stage > self.open || (member.is_waiting && self.held_until(member.node).is_some())
     }
 
     /// Judges the instances with templates that have started since `changed_at`. `None` if it need not wait for any of them.
@@ -218,8 +227,8 @@ impl<'a> Schedule<'a> {
             return Err(Delay::Wait(halt.clone()));
         }
         let node = member.node;
-        if let Some(hold) = node.hold_at(self.now) {
-            return Err(Delay::Wait(Wait::Hold { node: node.name.clone(), until: hold.until }));
+        if let Some(until) = self.held_until(node) {
+            return Err(Delay::Wait(Wait::Hold { node: node.name.clone(), until }));
         }
         if member.has_site_change
             && let Some(delay) = self.busy_groups.get(&(node.id, member.allocation.group.clone()))
@@ -232,7 +241,8 @@ impl<'a> Schedule<'a> {
             return Err(self.delay.clone());
         }
         let opens_at = next_opening(staging.windows_of(&self.stages[stage]), node, self.now).ok();
-        if !self.restart.skips_windows && opens_at.is_none_or(|at| at > self.now) {
+        let skips_windows = self.restart.skips_windows || !self.restart.options.nodes.is_empty();
+        if !skips_windows && opens_at.is_none_or(|at| at > self.now) {
             return Err(Delay::Wait(Wait::Window { node: node.name.clone(), opens_at }));
         }
         self.site_allows(node)

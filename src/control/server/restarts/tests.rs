@@ -9,6 +9,7 @@ use super::*;
 use pannier_model::fleet::{Hold, Stage, StageState, Staging};
 use pannier_model::plan::Stop;
 use pannier_model::policy::UpdateStrategy;
+use pannier_model::security::SecurityChange;
 use pannier_model::task::Template;
 use pannier_model::verdict::Failure;
 use pannier_model::{
@@ -105,6 +106,10 @@ impl Service {
         self.state.must(Command::SetNodeHold { node: NodeId(node), hold, evaluations: Vec::new() });
     }
 
+    fn set_site(&mut self, node: u128, site: &str) {
+        self.state.must(Command::ChangeSecurity { change: SecurityChange::SetNodeSite(NodeId(node), Some(site.into())) });
+    }
+
     fn set_status(&mut self, instance: usize, status: NodeStatus) {
         let node = NodeId(instance as u128 + 1);
         self.state.must(Command::SetNodeStatus { node, status, description: "".into(), evaluations: Vec::new(), at: at(150), event: None });
@@ -159,6 +164,71 @@ impl Service {
 }
 
 const NONE: [usize; 0] = [];
+
+fn on_node(node: u128) -> RestartAction {
+    RestartAction::Start(RestartOptions { nodes: vec![NodeId(node)], ..RestartOptions::default() })
+}
+
+#[test]
+fn a_restart_on_one_node_waits_for_a_failed_replica_elsewhere() {
+    let mut service = Service::new(1, None);
+    service.report(0, AllocClientStatus::Failed, 50);
+    service.ask(&on_node(2));
+    assert_eq!(service.restart().instances.len(), 1);
+    assert_eq!(service.orders(100), NONE);
+    assert_eq!(service.restart().wait, Some(Wait::Failure { alloc: service.instances[0], failure: Failure::Ended }));
+    service.ask(&RestartAction::Continue { may_promote: false });
+    assert_eq!(service.orders(101), [1]);
+}
+
+#[test]
+fn a_restart_on_one_node_passes_holds_stages_and_windows() {
+    let pilot = Stage { sites: vec![fixtures::node(3).name], ..Stage::named("pilot".into()) };
+    // The nodes have no time zone, so the window never opens.
+    let mut service = Service::new(1, Some(Staging { stages: vec![pilot], windows: vec!["03:00-04:00".into()] }));
+    service.hold(1);
+    service.ask(&on_node(1));
+    assert_eq!(service.orders(100), [0]);
+}
+
+#[test]
+fn a_restart_on_one_node_of_a_system_job_counts_only_its_site() {
+    for (site_of_failure, orders) in [("south", vec![1]), ("north", Vec::new())] {
+        let mut system = Service::of_type(JobType::System, 1, None);
+        system.set_site(1, site_of_failure);
+        system.set_site(2, "north");
+        system.report(0, AllocClientStatus::Failed, 50);
+        system.ask(&on_node(2));
+        assert_eq!(system.orders(100), orders, "{site_of_failure}");
+    }
+}
+
+#[test]
+fn a_restart_on_one_node_does_not_end_that_of_the_others() {
+    let mut service = Service::new(1, None);
+    let is_refused = |service: &Service| matches!(decide(&service.state, &service.job, &on_node(2), at(200)), Err(Refusal::InProgress(_)));
+    service.ask(&RestartAction::Start(RestartOptions::default()));
+    assert_eq!(service.orders(100), [0]);
+    assert!(is_refused(&service));
+    service.report(0, AllocClientStatus::Failed, 101);
+    assert_eq!(service.orders(102), NONE);
+    assert!(is_refused(&service));
+}
+
+#[test]
+fn the_only_running_replica_waits_for_those_that_are_starting() {
+    let mut service = Service::new(1, None);
+    for instance in [1, 2] {
+        service.report_tasks(instance, AllocClientStatus::Pending, 90, vec![("main".into(), TaskState::default())]);
+    }
+    service.ask(&RestartAction::Start(RestartOptions { groups: vec!["web".into()], in_order: true, ..RestartOptions::default() }));
+    assert_eq!(service.restart().instances.len(), 1);
+    assert_eq!(service.orders(100), NONE);
+    for instance in [1, 2] {
+        service.report(instance, AllocClientStatus::Running, 101);
+    }
+    assert_eq!(service.orders(120), [0]);
+}
 
 #[test]
 fn a_restart_observes_each_instance_and_halts_at_a_failure_until_a_user_accepts_it() {

@@ -9,8 +9,8 @@ use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::ServerError;
 use pannier_auth::{Capability, Resource};
-use pannier_model::Text;
-use pannier_model::restart::{BatchSize, KILL_TIMEOUT_SINCE, Phase, Restart, RestartOptions, SINCE, Wait};
+use pannier_model::restart::{BatchSize, KILL_TIMEOUT_SINCE, NODES_SINCE, Phase, Restart, RestartOptions, SINCE, Wait};
+use pannier_model::{NodeId, Text};
 use pannier_state::Table;
 use pannier_state::restart_requests::{RestartAction, RestartJob};
 use pannier_util::clock::Timestamp;
@@ -32,6 +32,9 @@ pub async fn start(call: Call) -> HandlerResult {
     }
     if options.kill_timeout.is_some() && !can_replace_kill_timeout(&call).await? {
         return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "Timeout needs pannier 0.18 on the servers and on the job's nodes"));
+    }
+    if !options.nodes.is_empty() && call.api.cluster.require_level(NODES_SINCE).await.is_err() {
+        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "Nodes needs pannier 0.18 on the servers"));
     }
     submit(&call, RestartAction::Start(options)).await
 }
@@ -88,6 +91,10 @@ fn options_of(request: JobRestartRequest) -> Result<RestartOptions, ApiError> {
         _ => return Err(ApiError::bad_request("give either BatchSize, or BatchPercent from 1 to 100")),
     };
     let batch_wait = u64::try_from(request.batch_wait).map_err(|_| ApiError::bad_request("BatchWait must not be negative"))?;
+    let nodes: Result<Vec<NodeId>, _> = request.nodes.iter().map(|id| id.parse()).collect();
+    let mut nodes = nodes.map_err(|_| ApiError::bad_request("Nodes must have the full ids of nodes"))?;
+    nodes.sort_unstable();
+    nodes.dedup();
     Ok(RestartOptions {
         groups: request.groups.into_iter().map(Text::from).collect(),
         tasks: request.tasks.into_iter().map(Text::from).collect(),
@@ -100,6 +107,7 @@ fn options_of(request: JobRestartRequest) -> Result<RestartOptions, ApiError> {
         is_forced: request.force,
         in_order: request.in_order,
         kill_timeout: request.timeout.map(|seconds| Duration::from_secs(seconds.into())),
+        nodes,
     })
 }
 
@@ -167,6 +175,7 @@ mod tests {
             json!({"BatchPercent": 101}),
             json!({"BatchWait": -1}),
             json!({"InOrder": true}),
+            json!({"Nodes": ["shop-1"]}),
         ] {
             assert!(parse(&body).is_err(), "{body}");
         }

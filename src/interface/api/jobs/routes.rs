@@ -18,7 +18,7 @@ routes! {
     Put "/v1/job/{*id}/retry" EvaluateJob(Job) Leader [namespace force] -> JobRegisterResponse = jobs::register::retry => "Repeat what has failed or was skipped in a job";
     Get "/v1/job/{*id}/restart" ReadJob(Job) Server [blocking namespace] -> Vec<JobRestart> = jobs::restart::read => "List a job's latest requested restart, and that for a changed template";
     Put "/v1/job/{*id}/restart" AllocLifecycle(Job) Leader [namespace] (Optional<JobRestartRequest>) -> JobRestart = jobs::restart::start => "Restart a job's instances in batches; this replaces a restart in progress";
-    Put "/v1/job/{*id}/restart/with-timeout" AllocLifecycle(Job) Leader [namespace] (Optional<JobRestartRequest>) -> JobRestart = jobs::restart::start => "Restart a job's instances; servers that would ignore Timeout refuse this path";
+    Put "/v1/job/{*id}/restart/extended" AllocLifecycle(Job) Leader [namespace] (Optional<JobRestartRequest>) -> JobRestart = jobs::restart::start => "Restart a job's instances; servers that would ignore Timeout or Nodes refuse this path";
     Put "/v1/job/{*id}/restart/continue" AllocLifecycle(Job) Leader [namespace] -> JobRestart = jobs::restart::proceed => "Let a restart go on past a failure, a stage, its windows or a confirmation";
     Put "/v1/job/{*id}/restart/cancel" AllocLifecycle(Job) Leader [namespace] -> JobRestart = jobs::restart::cancel => "Cancel a job's requested restart";
     Get "/v1/job/{*id}/allocations" ReadJob(Job) Server [blocking namespace all resources] -> Vec<AllocationListStub> = jobs::read::allocations => "List a job's allocations";

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::control::{Selected, Selection};
 use super::deployed::{DeployedProject, container_name, is_running, items, name_of};
-use super::service_state::{is_paused, is_stopped};
+use super::service_state::{is_paused, is_stopped, is_unreachable};
 use super::{containers, schedules};
 use crate::exit::{Exit, Outcome};
 use crate::jobs::restart::fallback::{is_serving_replica, until_healthy};
@@ -20,7 +20,7 @@ use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartedInstance};
-use pannier_wire::types::status::RestartPhase;
+use pannier_wire::types::status::{ClientStatus, RestartPhase};
 
 /// Restart containers; `up` applies changes of the file
 #[derive(Args)]
@@ -51,7 +51,8 @@ impl RestartArgs {
         if let Some(file) = self.selection.project.name(&self.selection.connection).await?.1.filter(|_| !self.no_deps) {
             services.extend(dependents(&file, &project, &services));
         }
-        let mut rows = project.existing(&session.client, &services).await?;
+        let existing = project.existing(&session.client, &services).await?;
+        let mut rows = existing.clone();
         let chosen = self.place.keep_reachable(&session.client, &mut rows).await?;
         rows.retain(|row| services.contains(&row.task_group) && (is_running(row) || is_stopped(row)));
         // A scheduled service runs now if it is named. Otherwise, only a schedule that a user has stopped is resumed.
@@ -72,7 +73,7 @@ impl RestartArgs {
             note(&text);
         }
         let (runs, restarts): (Vec<_>, Vec<_>) = rows.iter().cloned().partition(|row| is_scheduled(row) && is_named(row));
-        in_order(&session.client, &project, &restarts, self.timeout, &chosen).await?;
+        in_order(&session.client, &project, &restarts, &existing, self.timeout, &chosen).await?;
         for row in &runs {
             Box::pin(containers::run_now(&session.client, row)).await?;
             print(&format!("Started a run of {}{}", container_name(row), chosen.describe()))?;
@@ -96,7 +97,9 @@ fn has_sent_files(task: &Value) -> bool {
     let is_filled = |setting: &Value| !setting["sync_from"].is_null();
     let config = &task["Config"];
     let is_time_zone = |template: &Value| template["DestPath"].as_str().is_some_and(|path| path.starts_with("local/machine/"));
-    let has_copies = !items(task, "Templates").iter().all(is_time_zone);
+    // The template of `site_env` reads the site's values on the node.
+    let is_environment = |template: &Value| template["Envvars"] == true;
+    let has_copies = items(task, "Templates").iter().any(|template| !is_time_zone(template) && !is_environment(template));
     has_copies || !config["image_mount"].is_null() || items(config, "volume_setting").iter().any(is_filled)
 }
 
@@ -112,18 +115,24 @@ fn dependents(file: &Project, project: &DeployedProject, services: &[String]) ->
     found
 }
 
-/// Restarts one container after the other, and each after those that it depends on. The leader would restart those of all sites.
+/// Restarts `rows`, each after the services that it depends on. `existing` also has the replicas that do not run or are not chosen.
+///
+/// The leader restarts every running container that has replicas. The command does that only without the servers, or with old ones.
 async fn in_order(
     client: &Client,
     project: &DeployedProject,
     rows: &[AllocationListStub],
+    existing: &[AllocationListStub],
     timeout: Option<u32>,
     chosen: &Chosen,
 ) -> anyhow::Result<()> {
     let mut services = project.start_order().concat();
     services.retain(|service| rows.iter().any(|row| row.task_group == *service));
-    let may_ask_leader = !chosen.is_limited() && !client.is_local_view();
-    if services.len() > 1 && may_ask_leader && Box::pin(restart_services(client, &services, rows, timeout)).await? {
+    let may_ask_leader = !client.is_local_view();
+    if may_ask_leader && let Some(replica) = starting_replica(rows, existing, chosen) {
+        note(&format!("{} is still starting, and the restart of its replicas may wait for it.", container_name(replica)));
+    }
+    if services.len() > 1 && may_ask_leader && !chosen.is_limited() && Box::pin(restart_services(client, &services, rows, timeout)).await? {
         return Ok(());
     }
     for (position, service) in services.iter().enumerate() {
@@ -131,10 +140,9 @@ async fn in_order(
         let interrupt_note = not_restarted(&services[position + 1..], &chosen.flags()).map(InterruptNote::new);
         let mut due: Vec<&AllocationListStub> = rows.iter().filter(|row| row.task_group == *service).collect();
         let running: Vec<&AllocationListStub> = due.iter().copied().filter(|row| is_running(row)).collect();
-        if running.len() > 1
-            && may_ask_leader
-            && are_all_replicas(client, project, service, &running).await?
-            && Box::pin(restart_replicas(client, &running[0].job_id, service, timeout)).await?
+        if may_ask_leader
+            && running.iter().any(|row| has_replicas(project, row, existing, chosen))
+            && Box::pin(restart_replicas(client, &running, existing, timeout, chosen)).await?
         {
             due.retain(|row| !is_running(row));
         }
@@ -162,11 +170,18 @@ fn not_restarted(services: &[String], flags: &str) -> Option<String> {
     (!names.is_empty()).then(|| format!("Some services were not restarted; `pannier compose restart{flags} {names}` restarts them."))
 }
 
-/// Whether the service has no other container that runs or is about to. The leader would restart that, too.
-async fn are_all_replicas(client: &Client, project: &DeployedProject, service: &str, rows: &[&AllocationListStub]) -> anyhow::Result<bool> {
-    let existing = project.existing(client, &[service.to_owned()]).await?;
-    let mut live = existing.iter().filter(|row| row.task_group == service && !row.client_status.is_terminal() && !is_stopped(row));
-    Ok(live.all(|replica| rows.iter().any(|row| row.id == replica.id)))
+fn has_replicas(project: &DeployedProject, row: &AllocationListStub, existing: &[AllocationListStub], chosen: &Chosen) -> bool {
+    let count = project.groups().find(|group| name_of(group) == row.task_group).and_then(|group| group["Count"].as_u64());
+    count.is_some_and(|count| count > 1) || existing.iter().any(|other| chosen.is_replica(row, other))
+}
+
+fn starting_replica<'a>(
+    rows: &[AllocationListStub],
+    existing: &'a [AllocationListStub],
+    chosen: &Chosen,
+) -> Option<&'a AllocationListStub> {
+    let mut starting = existing.iter().filter(|other| other.client_status == ClientStatus::Pending && !is_stopped(other));
+    starting.find(|other| rows.iter().any(|row| chosen.is_replica(row, other) && is_running(row)))
 }
 
 /// Has the leader restart all services, so that it goes on without this command. Returns `false` if the leader cannot do that.
@@ -183,25 +198,38 @@ async fn restart_services(client: &Client, services: &[String], rows: &[Allocati
         Ok(None) | Err(ClientError::Status { code: 409, .. }) => return Ok(false),
         Err(error) => return Err(error.into()),
     };
-    follow(client, restart, services).await?;
+    follow(client, restart, services, "").await?;
     Ok(true)
 }
 
 /// Has the leader restart the running containers of a service. Returns `false` if an agent is too old for that.
-async fn restart_replicas(client: &Client, job: &str, service: &str, timeout: Option<u32>) -> anyhow::Result<bool> {
-    let request = JobRestartRequest { groups: vec![service.to_owned()], timeout, ..JobRestartRequest::default() };
-    let Some(restart) = client.restart_job(job, &request).await? else { return Ok(false) };
-    follow(client, restart, &request.groups).await?;
+async fn restart_replicas(
+    client: &Client,
+    running: &[&AllocationListStub],
+    existing: &[AllocationListStub],
+    timeout: Option<u32>,
+    chosen: &Chosen,
+) -> anyhow::Result<bool> {
+    let Some(first) = running.first() else { return Ok(false) };
+    let mut request = JobRestartRequest { groups: vec![first.task_group.clone()], timeout, ..JobRestartRequest::default() };
+    if chosen.is_limited() {
+        request.nodes = running.iter().map(|row| row.node_id.clone()).collect();
+    } else {
+        // A restart in order leaves out the sites that are offline, instead of waiting for them.
+        request.in_order = existing.iter().any(|other| chosen.is_replica(first, other) && is_unreachable(other));
+    }
+    let Some(restart) = client.restart_job(&first.job_id, &request).await? else { return Ok(false) };
+    follow(client, restart, &request.groups, &chosen.describe()).await?;
     Ok(true)
 }
 
-/// Prints the containers of these services as the leader restarts them.
-async fn follow(client: &Client, restart: JobRestart, services: &[String]) -> anyhow::Result<()> {
+/// Prints the containers of these services as the leader restarts them. `place` ends each line.
+async fn follow(client: &Client, restart: JobRestart, services: &[String], place: &str) -> anyhow::Result<()> {
     let interrupt_note = InterruptNote::of(&restart);
     let mut monitor = Monitor::new(client, restart);
     // The restart may have joined one of other services.
     let line = |instance: &RestartedInstance, _is_replaced: bool| {
-        services.contains(&instance.task_group).then(|| format!("Restarted {}-{}", instance.task_group, instance.index + 1))
+        services.contains(&instance.task_group).then(|| format!("Restarted {}-{}{place}", instance.task_group, instance.index + 1))
     };
     let ending = monitor.follow(line).await;
     interrupt_note.discard();
@@ -221,7 +249,15 @@ async fn follow(client: &Client, restart: JobRestart, services: &[String]) -> an
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn the_values_of_a_site_are_no_sent_files() {
+        assert!(!has_sent_files(&json!({"Templates": [{"DestPath": "secrets/site.env", "Envvars": true}]})));
+        assert!(has_sent_files(&json!({"Templates": [{"DestPath": "local/binds/a.css", "Envvars": false}]})));
+    }
 
     #[test]
     fn the_remaining_services_are_named() {

@@ -20,7 +20,7 @@ use pannier_client::Client;
 use pannier_model::restart::BatchSize;
 use pannier_util::go_duration;
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartedInstance};
-use pannier_wire::types::status::{RestartCause, RestartPhase};
+use pannier_wire::types::status::{ClientStatus, DesiredStatus, JobType, RestartCause, RestartPhase};
 
 /// The flags that describe a new restart.
 const START_FLAGS: [&str; 8] = ["group", "task", "all_tasks", "reschedule", "no_shutdown_delay", "batch_size", "batch_wait", "force"];
@@ -38,7 +38,7 @@ enum OnError {
 /// `min_healthy_time`. The restart halts at the first failure, and the command then fails. It goes on when that allocation is healthy, also
 /// without this command. Holds, stages and windows apply.
 ///
-/// With -site or -node, the command itself restarts those allocations, whatever the holds, stages and windows are.
+/// With -site or -node, no hold, stage or window applies. The restart still waits for replicas that are starting or have failed.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -107,9 +107,9 @@ pub struct RestartArgs {
 
 impl RestartArgs {
     pub async fn run(self) -> Outcome {
-        let request = self.request()?;
+        let mut request = self.request()?;
         if self.place.is_given() && (self.cancel || self.proceed || self.monitor || self.detach || self.json) {
-            bail!("-cancel, -continue, -monitor, -detach and -json are about a restart of the whole job: leave out -site and -node");
+            bail!("-cancel, -continue, -monitor, -detach and -json cannot be limited to a site or a node: leave out -site and -node");
         }
         if self.no_shutdown_delay && !self.reschedule {
             note("Warning: -no-shutdown-delay has no effect without -reschedule");
@@ -122,7 +122,10 @@ impl RestartArgs {
         };
         let session = Session { client, style: session.style };
         if self.place.is_given() {
-            return Box::pin(self.restart_each(&session, &id)).await;
+            let Some(nodes) = Box::pin(self.nodes_for_leader(&session.client, &id)).await? else {
+                return Box::pin(self.restart_each(&session, &id)).await;
+            };
+            request.nodes = nodes;
         }
         let Some(restart) = self.submit(&session.client, &id, &request).await? else {
             return Box::pin(self.restart_each(&session, &id)).await;
@@ -158,6 +161,17 @@ impl RestartArgs {
             BatchSize::Percent(percent) => request.batch_percent = percent,
         }
         Ok(request)
+    }
+
+    /// The ids of the chosen nodes. `None` if no budget applies there, because nothing runs or only a site's only instances do.
+    async fn nodes_for_leader(&self, client: &Client, id: &str) -> anyhow::Result<Option<Vec<String>>> {
+        let mut rows = client.job_allocations(id, false).await?;
+        let chosen = self.place.resolve(client, &rows).await?;
+        rows.retain(|row| row.desired_status == DesiredStatus::Run);
+        rows.retain(|row| self.group.is_empty() || self.group.contains(&row.task_group));
+        let due: Vec<_> = rows.iter().filter(|row| chosen.contains(row) && row.client_status == ClientStatus::Running).collect();
+        let has_budget = due.iter().any(|row| row.job_type != JobType::System || rows.iter().any(|other| chosen.is_replica(row, other)));
+        Ok(has_budget.then(|| due.iter().map(|row| row.node_id.clone()).collect()))
     }
 
     /// The time between two batches. `None` if the user is asked.

@@ -15,7 +15,7 @@ use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::site::BoxState;
-use pannier_wire::types::status::{ClientStatus, DesiredStatus};
+use pannier_wire::types::status::{ClientStatus, DesiredStatus, JobType};
 
 const MAX_LISTED: usize = 20;
 
@@ -117,6 +117,12 @@ impl Chosen {
 
     pub fn contains(&self, row: &AllocationListStub) -> bool {
         self.site.as_ref().is_none_or(|site| *site == row.site) && self.node.as_ref().is_none_or(|node| node.id == row.node_id)
+    }
+
+    /// Whether `other` counts for the budget of a restart of `row`. With the flags, a system job has a budget at each site.
+    pub fn is_replica(&self, row: &AllocationListStub, other: &AllocationListStub) -> bool {
+        let serves_other_site = self.is_limited() && row.job_type == JobType::System && row.site != other.site;
+        other.id != row.id && other.job_id == row.job_id && other.task_group == row.task_group && !serves_other_site
     }
 
     /// Such as ` at the site shop-17`, to continue a sentence. Empty without the flags.
@@ -256,6 +262,20 @@ mod tests {
         assert!(refusal.ends_with("\n  aa11  debian  shop-1\n  bb22  debian  shop-2"), "{refusal}");
         assert_eq!(pick(&known, "bb", None).unwrap().site, "shop-2");
         assert!(pick(&known, "cc", None).unwrap_err().is::<Missing>());
+    }
+
+    #[test]
+    fn only_a_system_job_has_no_replicas_at_other_sites() {
+        let row = |id: &str, site: &str, job_type: &str| -> AllocationListStub {
+            serde_json::from_value(json!({"ID": id, "Site": site, "JobType": job_type})).unwrap()
+        };
+        let north = Chosen { site: Some("north".to_owned()), ..Chosen::default() };
+        let till = row("a", "north", "system");
+        assert!(!north.is_replica(&till, &till));
+        assert!(north.is_replica(&till, &row("b", "north", "system")));
+        assert!(!north.is_replica(&till, &row("b", "south", "system")));
+        assert!(Chosen::default().is_replica(&till, &row("b", "south", "system")));
+        assert!(north.is_replica(&row("a", "north", "service"), &row("b", "south", "service")));
     }
 
     #[test]

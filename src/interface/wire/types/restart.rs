@@ -36,6 +36,9 @@ pub struct JobRestartRequest {
     /// The seconds until the tasks are killed; by default their `kill_timeout`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<u32>,
+    /// The ids of the nodes whose instances restart, despite holds, stages and windows. Empty: all nodes.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -1,5 +1,5 @@
-//! Restarts allocations from the command line: those of one site or node, and all in a cluster with a server before 0.17, which cannot
-//! store a restart.
+//! Restarts allocations from the command line: a site's only instances of a system job, and all that the servers are too old to restart.
+//! Servers before 0.17 cannot store a restart, and those before 0.18 cannot limit it to some nodes.
 
 use std::time::Duration;
 
