@@ -80,22 +80,33 @@ impl From<Duration> for Expression {
 }
 
 pub fn quoted(text: &str) -> String {
-    format!("\"{}\"", escaped(text))
+    let mut quoted = String::with_capacity(text.len() + 2);
+    quoted.push('"');
+    push_escaped(&mut quoted, text);
+    quoted.push('"');
+    quoted
 }
 
 /// The content of a quoted text that HCL reads as `text`.
 pub fn escaped(text: &str) -> String {
-    let mut escaped = String::new();
+    let mut escaped = String::with_capacity(text.len());
+    push_escaped(&mut escaped, text);
+    escaped
+}
+
+fn push_escaped(escaped: &mut String, text: &str) {
     for letter in text.chars() {
         match letter {
             '"' | '\\' => escaped.extend(['\\', letter]),
             '\n' => escaped.push_str("\\n"),
             '\t' => escaped.push_str("\\t"),
+            // `${` and `%{` would begin a template, unless their first character is doubled.
+            '{' if escaped.ends_with('$') => escaped.push_str("${"),
+            '{' if escaped.ends_with('%') => escaped.push_str("%{"),
             _ if needs_escape(letter) => _ = write!(escaped, "\\u{:04x}", u32::from(letter)),
             _ => escaped.push(letter),
         }
     }
-    escaped.replace("${", "$${").replace("%{", "%%{")
 }
 
 fn needs_escape(letter: char) -> bool {
@@ -249,5 +260,16 @@ impl Output {
     fn line(&mut self, line: &str, place: Place) {
         self.text.extend([line, "\n"]);
         self.places.extend(line.split('\n').map(|_| place));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_markers_of_templates_are_doubled() {
+        assert_eq!(escaped("{a} ${b} $${c} %{d} $%{e} ${{f}} $ {"), "{a} $${b} $$${c} %%{d} $%%{e} $${{f}} $ {");
+        assert_eq!(quoted("{$\n{\"\u{1}"), r#""{$\n{\"\u0001""#);
     }
 }

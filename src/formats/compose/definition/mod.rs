@@ -45,9 +45,12 @@ impl File {
             spans.into_iter().for_each(|span| is_value[span].fill(true));
         }
         let is_comment = positions::comments(&text, &is_value);
-        let blanked = text.bytes().zip(&is_comment).map(|(byte, is_kept)| if *is_kept || byte == b'\n' { byte } else { b' ' });
-        let mut comments = Literals::of(&String::from_utf8(blanked.collect()).ok()?);
-        secrets::find_in_comments(&mut comments);
+        let mut comments = Literals::default();
+        if is_comment.contains(&true) {
+            let blanked = text.bytes().zip(&is_comment).map(|(byte, is_kept)| if *is_kept || byte == b'\n' { byte } else { b' ' });
+            comments = Literals::of(&String::from_utf8(blanked.collect()).ok()?);
+            secrets::find_in_comments(&mut comments);
+        }
         Some(Self { text, scalars, starts, is_comment, comments })
     }
 
