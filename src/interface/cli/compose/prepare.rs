@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::deployed::{self, DeployedProject, items};
@@ -100,7 +100,7 @@ impl Request {
 pub fn converted(project: &Project, jobs: Vec<JobRegisterRequest>) -> ConvertedProject {
     let job = |request: JobRegisterRequest| ConvertedJob {
         check_index: request.enforce_index.then_some(request.job_modify_index),
-        job: request.job,
+        job: without_unset_fields(request.job),
         submission: request.submission,
     };
     ConvertedProject {
@@ -109,6 +109,22 @@ pub fn converted(project: &Project, jobs: Vec<JobRegisterRequest>) -> ConvertedP
         inactive: project.inactive_services.clone(),
         ..ConvertedProject::of_definition(&project.definition)
     }
+}
+
+/// Removes the null fields of groups and tasks, which are a quarter of a job's JSON. A missing field has the same meaning. Deeper values
+/// stay, because some are the user's own.
+fn without_unset_fields(mut job: Value) -> Value {
+    for group in objects_in(job.get_mut("TaskGroups")) {
+        group.retain(|_, value| !value.is_null());
+        for task in objects_in(group.get_mut("Tasks")) {
+            task.retain(|_, value| !value.is_null());
+        }
+    }
+    job
+}
+
+fn objects_in(list: Option<&mut Value>) -> impl Iterator<Item = &mut Map<String, Value>> {
+    list.and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
 /// Identifies the clone in this directory.
@@ -145,18 +161,17 @@ fn stored_head(repository: &Path) -> Option<String> {
 }
 
 /// Converts the project for this cluster, and pushes the files that its jobs name. `options` learn what the token may not do.
+/// `old` are the deployed jobs.
 pub async fn convert(
     client: &Client,
-    before: &DeployedProject,
+    old: &[Job],
     options: &mut Options,
     files: BindFiles,
 ) -> anyhow::Result<(Project, Vec<JobRegisterRequest>)> {
+    let known: Vec<String> = old.iter().flat_map(Job::images).map(str::to_owned).collect();
     'conversion: loop {
         let project = flags::read(options)?;
-        let (mut jobspecs, mut known) = (project.jobspecs(), Vec::new());
-        for job in before.jobs.iter().filter(|_| !project.contents.is_empty()) {
-            known.extend(deployed::model(job.json())?.images().map(str::to_owned));
-        }
+        let mut jobspecs = project.jobspecs();
         for content in &project.contents {
             let provided = match files {
                 BindFiles::Push => Box::pin(contents::provide(client, content, &known)).await,
@@ -208,14 +223,8 @@ pub async fn convert(
 }
 
 /// Call it before the files are read. At the submission, the planner cannot see a writer that has stopped meanwhile.
-/// `old` are the models of `before`.
-pub async fn refuse_live_copy(
-    client: &Client,
-    before: &DeployedProject,
-    old: &[Job],
-    options: &Options,
-    request: &Request,
-) -> anyhow::Result<()> {
+/// `old` are the deployed jobs.
+pub async fn refuse_live_copy(client: &Client, old: &[Job], options: &Options, request: &Request) -> anyhow::Result<()> {
     if writable_binds(old).is_empty() {
         return Ok(());
     }
@@ -223,7 +232,7 @@ pub async fn refuse_live_copy(
     // A command for one container does not need the values of the other services.
     whole.keeps_variables |= whole.one_off.is_some();
     whole.one_off = None;
-    let (project, jobs) = Box::pin(convert(client, before, &mut whole, BindFiles::Skip)).await?;
+    let (project, jobs) = Box::pin(convert(client, old, &mut whole, BindFiles::Skip)).await?;
     let new = jobs.iter().map(|converted| deployed::model(&converted.job)).collect::<Result<Vec<_>, _>>()?;
     let fills_volume = new.iter().flat_map(|job| &job.groups).any(|group| group.volumes.values().any(pannier_releases::stands_for_bind));
     if !fills_volume || writable_binds(old).is_subset(&writable_binds(&new)) {
@@ -241,9 +250,10 @@ pub async fn require_accepted(client: &Client, name: &str, options: &Options, re
     if before.jobs.is_empty() {
         return Ok(());
     }
-    let target = Box::pin(target::discover(client, &before, &before.models()?)).await?;
+    let models = before.models()?;
+    let target = Box::pin(target::discover(client, &before, &models)).await?;
     let mut options = Options { target, ..options.clone() };
-    let (project, jobs) = Box::pin(convert(client, &before, &mut options, BindFiles::Compare)).await?;
+    let (project, jobs) = Box::pin(convert(client, &models, &mut options, BindFiles::Compare)).await?;
     let trial = request.release(&project, jobs, &BTreeSet::new());
     let mut plan = release::dry_run(client, name, trial).await?;
     // Room may become free during the build.
@@ -282,7 +292,7 @@ pub async fn from_files(client: &Client, outline: &Project, options: &mut Option
     let images = async {
         let containers = before.existing(client, &[]).await?;
         if !request.is_dry_run {
-            Box::pin(pull::refresh(client, outline, &selected, &containers, request.pull)).await?;
+            Box::pin(pull::refresh(client, outline, &before, &selected, &containers, request.pull)).await?;
         }
         let outdated = pull::outdated(client, outline, &selected, &containers).await;
         anyhow::Ok((containers, outdated))
@@ -295,12 +305,12 @@ pub async fn from_files(client: &Client, outline: &Project, options: &mut Option
     let ((containers, outdated), (models, discovered)) = tokio::try_join!(Box::pin(images), Box::pin(discovery))?;
     options.target = discovered;
     if !request.is_dry_run {
-        Box::pin(refuse_live_copy(client, &before, &models, options, request)).await?;
+        Box::pin(refuse_live_copy(client, &models, options, request)).await?;
     }
     let files = if request.is_dry_run { BindFiles::Compare } else { BindFiles::Push };
     let had_copies = options.target.earlier_services.clone();
     let (project, release) = loop {
-        let (project, mut jobs) = Box::pin(convert(client, &before, options, files)).await?;
+        let (project, mut jobs) = Box::pin(convert(client, &models, options, files)).await?;
         Box::pin(prefer_neighbours(client, &project, &mut jobs)).await?;
         let release = request.release(&project, jobs, &outdated);
         // A service that is replaced anyway takes today's form.
@@ -344,4 +354,25 @@ async fn prefer_neighbours(client: &Client, project: &Project, jobs: &mut [JobRe
         main.job["Affinities"] = json!([{"LTarget": "${node.unique.id}", "RTarget": row.node_id, "Operand": "=", "Weight": 100}]);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_omits_null_fields_and_has_the_same_job() {
+        let text = "name: shop\nservices:\n  web:\n    image: nginx\n    ports: ['8080:80']\n";
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("compose.yaml"), text).unwrap();
+        let project = flags::read(&Options { working_directory: directory.path().to_owned(), ..Options::default() }).unwrap();
+        let whole = pannier_jobspec::json::job_to_value(&parse(&project.jobspecs()[0]).unwrap().job);
+        let request = JobRegisterRequest { job: whole.clone(), ..JobRegisterRequest::default() };
+        let sent = converted(&project, vec![request]).jobs.remove(0).job;
+        for pointer in ["/TaskGroups/0/Scaling", "/TaskGroups/0/Tasks/0/Vault"] {
+            assert_eq!(whole.pointer(pointer), Some(&Value::Null), "{pointer}");
+            assert_eq!(sent.pointer(pointer), None, "{pointer}");
+        }
+        assert_eq!(deployed::model(&sent).unwrap(), deployed::model(&whole).unwrap());
+    }
 }

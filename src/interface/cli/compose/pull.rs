@@ -168,6 +168,7 @@ fn has_image(container: &AllocationListStub) -> bool {
 pub async fn refresh(
     client: &Client,
     project: &Project,
+    deployed: &DeployedProject,
     selected: &BTreeSet<String>,
     containers: &[AllocationListStub],
     flag: Pull,
@@ -178,8 +179,7 @@ pub async fn refresh(
     if services.is_empty() || flag != Pull::Policy {
         return Ok(());
     }
-    let deployed = DeployedProject::find(client, &project.name).await?;
-    let defaults = Box::pin(defaults_of(client, project, &deployed)).await?;
+    let defaults = Box::pin(defaults_of(client, project, deployed)).await?;
     let nodes = ImageNodes { client, containers, is_quiet: false };
     let mut settled = pushed_names(client).await?;
     // A shared image follows the service that always pulls it.

@@ -310,8 +310,8 @@ impl RunArgs {
         let mut options = Options { target, one_off: Some(one_off), ..options };
         let only_service =
             prepare::Request { services: vec![self.service.clone()], skips_dependencies: true, ..prepare::Request::default() };
-        Box::pin(prepare::refuse_live_copy(client, deployed, &models, &options, &only_service)).await?;
-        let (project, mut requests) = Box::pin(prepare::convert(client, deployed, &mut options, prepare::BindFiles::Push)).await?;
+        Box::pin(prepare::refuse_live_copy(client, &models, &options, &only_service)).await?;
+        let (project, mut requests) = Box::pin(prepare::convert(client, &models, &mut options, prepare::BindFiles::Push)).await?;
         // The next `up` would take a volume that this container has created for one with data.
         if !deployed.jobs.is_empty() && project.volumes.iter().any(|volume| !options.target.volumes.contains(&volume.name)) {
             let mut options = Options { one_off: None, keeps_variables: true, ..options };
@@ -320,7 +320,7 @@ impl RunArgs {
             if pannier_compose::load(&all).is_ok() {
                 options = all;
             }
-            let (whole, jobs) = Box::pin(prepare::convert(client, deployed, &mut options, prepare::BindFiles::Compare)).await?;
+            let (whole, jobs) = Box::pin(prepare::convert(client, &models, &mut options, prepare::BindFiles::Compare)).await?;
             let request = ReleaseRequest { converted: Some(prepare::converted(&whole, jobs)), ..ReleaseRequest::default() };
             let mut plan = release::dry_run(client, &whole.name, request).await?;
             plan.refusals.retain(|refusal| refusal.code == RefusalCode::Volume);

@@ -173,7 +173,7 @@ impl<'a> Update<'a> {
         let is_update = before.groups().next().is_some()
             && release.response.plan.changes.iter().any(|change| !matches!(change.action, ServiceAction::Started | ServiceAction::Scaled));
         let active: Vec<_> = containers.iter().filter(|row| is_running(row) || super::service_state::awaits_schedule(row)).collect();
-        let runs = |service: &String| before.is_step(service) || active.iter().any(|row| row.task_group == *service);
+        let runs = |service: &String| active.iter().any(|row| row.task_group == *service) || before.is_step(service);
         let is_unchanged = release.response.release.is_none() && !release.response.created && goal.services.keys().all(runs);
         let is_waiting = release.is_waiting();
         let observed = (is_update && release.is_observed()).then_some(release);
@@ -182,7 +182,7 @@ impl<'a> Update<'a> {
             let deployed = if is_unchanged { before } else { DeployedProject::find(client, &project.name).await? };
             let now = if is_unchanged { containers.clone() } else { deployed.existing(client, &[]).await? };
             summary::print_notes(client, &project, &containers, &now).await?;
-            anyhow::Ok(Updated { deployed, containers: now, earlier: containers.clone(), observed, is_waiting })
+            anyhow::Ok(Updated { deployed, containers: now, earlier: containers, observed, is_waiting })
         };
         interrupts.until_first(Box::pin(finish)).await.transpose()
     }
