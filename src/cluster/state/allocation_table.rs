@@ -11,8 +11,14 @@ use std::sync::Arc;
 use super::KeyRange;
 use pannier_model::{AllocId, Allocation};
 
-const DIGIT_BITS: u8 = 3;
-const FANOUT: usize = 1 << DIGIT_BITS;
+const NARROW_BITS: u8 = 2;
+const WIDE_BITS: u8 = 3;
+
+/// The digits of a key are narrow below this bit, and wide from it on. It is a multiple of both widths.
+///
+/// Consecutive ids differ from bit 64 on, so four of them fill a narrow branch. Wide branches of rows would make changes slower: the copy
+/// of a branch increases the reference count of each child, and rows are rarely in the processor's cache.
+const FIRST_WIDE_BIT: u8 = 66;
 
 /// How many rows are read together. The processor then waits for their memory once, and not for each row.
 pub(super) const GROUP: usize = 32;
@@ -23,17 +29,15 @@ pub(super) struct AllocationTable {
     root: Option<Node>,
 }
 
+/// A branch has at least two children, by the digit of their keys at `shift`. The higher digits of all these keys are equal.
 #[derive(Clone, PartialEq)]
 enum Node {
     Row(Arc<Allocation>),
-    /// At least two children, by the digit of their keys at `shift`. The higher digits of all these keys are equal.
-    Branch {
-        shift: u8,
-        children: Arc<Children>,
-    },
+    NarrowBranch { shift: u8, children: Arc<[Option<Node>; 1 << NARROW_BITS]> },
+    WideBranch { shift: u8, children: Arc<[Option<Node>; 1 << WIDE_BITS]> },
 }
 
-type Children = [Option<Node>; FANOUT];
+type Children = [Option<Node>];
 
 /// Rows in the order of their ids. It holds the subtrees that are left.
 pub(super) struct Rows<'a>(VecDeque<&'a Node>);
@@ -41,8 +45,8 @@ pub(super) struct Rows<'a>(VecDeque<&'a Node>);
 impl AllocationTable {
     pub(super) fn get(&self, id: &AllocId) -> Option<&Arc<Allocation>> {
         let (key, mut node) = (key_of(*id), self.root.as_ref()?);
-        while let Node::Branch { shift, children } = node {
-            node = children[digit(key, *shift)].as_ref()?;
+        while let Some((shift, children)) = node.branch() {
+            node = children[digit(key, shift, children)].as_ref()?;
         }
         node.row_with(*id)
     }
@@ -70,8 +74,8 @@ impl AllocationTable {
         let mut has_descended = true;
         while std::mem::take(&mut has_descended) {
             for (node, id) in nodes.iter_mut().zip(ids) {
-                if let Some(Node::Branch { shift, children }) = *node {
-                    *node = children[digit(key_of(*id), *shift)].as_ref();
+                if let Some((shift, children)) = node.and_then(Node::branch) {
+                    *node = children[digit(key_of(*id), shift, children)].as_ref();
                     has_descended = true;
                 }
             }
@@ -120,6 +124,38 @@ impl AllocationTable {
 }
 
 impl Node {
+    /// A branch with two subtrees, each with one of its keys. `shift` is the highest digit in which these keys differ.
+    fn join(shift: u8, subtrees: [(u128, Option<Self>); 2]) -> Self {
+        if shift < FIRST_WIDE_BIT {
+            Self::NarrowBranch { shift, children: children_of(shift, subtrees) }
+        } else {
+            Self::WideBranch { shift, children: children_of(shift, subtrees) }
+        }
+    }
+
+    /// The shift and the children. `None` for a row.
+    fn branch(&self) -> Option<(u8, &Children)> {
+        match self {
+            Self::Row(_) => None,
+            Self::NarrowBranch { shift, children } => Some((*shift, children.as_slice())),
+            Self::WideBranch { shift, children } => Some((*shift, children.as_slice())),
+        }
+    }
+
+    /// Like [`Self::branch`], but copies the children if an older state shares them.
+    fn branch_mut(&mut self) -> Option<(u8, &mut Children)> {
+        match self {
+            Self::Row(_) => None,
+            Self::NarrowBranch { shift, children } => Some((*shift, writable(children))),
+            Self::WideBranch { shift, children } => Some((*shift, writable(children))),
+        }
+    }
+
+    fn children(&self) -> impl DoubleEndedIterator<Item = &Self> {
+        let children: &Children = self.branch().map(|(_, children)| children).unwrap_or_default();
+        children.iter().flatten()
+    }
+
     fn row_with(&self, id: AllocId) -> Option<&Arc<Allocation>> {
         match self {
             Self::Row(row) if row.id == id => Some(row),
@@ -130,26 +166,24 @@ impl Node {
     /// A key in this subtree that has the most leading digits in common with `key`.
     fn nearest(&self, key: u128) -> u128 {
         let mut node = self;
-        loop {
-            match node {
-                Self::Row(row) => return key_of(row.id),
-                Self::Branch { shift, children } => {
-                    let child = children[digit(key, *shift)].as_ref().or_else(|| children.iter().flatten().next());
-                    node = child.expect("a branch has children");
-                }
-            }
+        while let Some((shift, children)) = node.branch() {
+            let child = children[digit(key, shift, children)].as_ref().or_else(|| children.iter().flatten().next());
+            node = child.expect("a branch has children");
         }
+        let Self::Row(row) = node else { unreachable!("a node is a branch or a row") };
+        key_of(row.id)
     }
 
     /// Appends the subtrees that together have the keys from `first` to `last`.
     fn collect_range<'a>(&'a self, first: u128, last: u128, subtrees: &mut VecDeque<&'a Self>) {
         let key = self.nearest(first);
-        let Self::Branch { shift, children } = self else {
+        let Some((shift, children)) = self.branch() else {
             subtrees.extend((first..=last).contains(&key).then_some(self));
             return;
         };
         let lower_digits = (1_u128 << shift) - 1;
-        let prefix = (key >> shift >> DIGIT_BITS) << DIGIT_BITS;
+        let digit_bits = children.len().ilog2();
+        let prefix = (key >> shift >> digit_bits) << digit_bits;
         for (digit, child) in (0_u128..).zip(children.iter()) {
             let Some(child) = child else { continue };
             let lowest = (prefix | digit) << shift;
@@ -168,10 +202,11 @@ impl<'a> Iterator for Rows<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            match self.0.pop_front()? {
-                Node::Row(row) => return Some(row),
-                Node::Branch { children, .. } => children.iter().flatten().rev().for_each(|child| self.0.push_front(child)),
+            let node = self.0.pop_front()?;
+            if let Node::Row(row) = node {
+                return Some(row);
             }
+            node.children().rev().for_each(|child| self.0.push_front(child));
         }
     }
 }
@@ -179,10 +214,11 @@ impl<'a> Iterator for Rows<'a> {
 impl DoubleEndedIterator for Rows<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         loop {
-            match self.0.pop_back()? {
-                Node::Row(row) => return Some(row),
-                Node::Branch { children, .. } => self.0.extend(children.iter().flatten()),
+            let node = self.0.pop_back()?;
+            if let Node::Row(row) = node {
+                return Some(row);
             }
+            self.0.extend(node.children());
         }
     }
 }
@@ -190,19 +226,17 @@ impl DoubleEndedIterator for Rows<'_> {
 /// `nearest` is the result of [`Node::nearest`] for the whole tree.
 fn insert(slot: &mut Option<Node>, row: Arc<Allocation>, key: u128, nearest: u128) -> Option<Arc<Allocation>> {
     // The position of the highest digit in which the keys differ. `None` is less than every position.
-    let difference = (key ^ nearest).checked_ilog2().map(|bit| bit as u8 / DIGIT_BITS * DIGIT_BITS);
-    if let Some(Node::Branch { shift, children }) = slot
-        && Some(*shift) >= difference
-    {
-        return insert(&mut writable(children)[digit(key, *shift)], row, key, nearest);
+    let difference = (key ^ nearest).checked_ilog2().map(|bit| shift_of(bit as u8));
+    let belongs_below = slot.as_ref().and_then(Node::branch).is_some_and(|(shift, _)| Some(shift) >= difference);
+    if belongs_below && let Some((shift, children)) = slot.as_mut().and_then(Node::branch_mut) {
+        let position = digit(key, shift, children);
+        return insert(&mut children[position], row, key, nearest);
     }
     match (slot.replace(Node::Row(row)), difference) {
         (Some(Node::Row(before)), None) => Some(before),
         (Some(other), Some(shift)) => {
-            let mut children = Children::default();
-            children[digit(nearest, shift)] = Some(other);
-            children[digit(key, shift)] = slot.take();
-            *slot = Some(Node::Branch { shift, children: Arc::new(children) });
+            let branch = Node::join(shift, [(nearest, Some(other)), (key, slot.take())]);
+            *slot = Some(branch);
             None
         }
         _ => None,
@@ -211,29 +245,39 @@ fn insert(slot: &mut Option<Node>, row: Arc<Allocation>, key: u128, nearest: u12
 
 /// The subtree must contain `key`.
 fn remove(slot: &mut Option<Node>, key: u128) {
-    let Some(Node::Branch { shift, children }) = slot else {
+    let Some((shift, children)) = slot.as_mut().and_then(Node::branch_mut) else {
         *slot = None;
         return;
     };
-    let children = writable(children);
-    remove(&mut children[digit(key, *shift)], key);
+    let position = digit(key, shift, children);
+    remove(&mut children[position], key);
     if children.iter().flatten().count() == 1 {
         *slot = children.iter_mut().find_map(Option::take);
     }
 }
 
+fn children_of<const FANOUT: usize>(shift: u8, subtrees: [(u128, Option<Node>); 2]) -> Arc<[Option<Node>; FANOUT]> {
+    let mut children: [Option<Node>; FANOUT] = std::array::from_fn(|_| None);
+    for (key, subtree) in subtrees {
+        let position = digit(key, shift, &children);
+        children[position] = subtree;
+    }
+    Arc::new(children)
+}
+
 /// Copies the children if an older state shares them.
-fn writable(children: &mut Arc<Children>) -> &mut Children {
+fn writable<const FANOUT: usize>(children: &mut Arc<[Option<Node>; FANOUT]>) -> &mut Children {
     if Arc::strong_count(children) > 1 {
         // The copy increases each reference count. Atomic writes wait for their memory one by one, reads together.
         for child in children.iter().flatten() {
             black_box(match child {
                 Node::Row(row) => Arc::strong_count(row),
-                Node::Branch { children, .. } => Arc::strong_count(children),
+                Node::NarrowBranch { children, .. } => Arc::strong_count(children),
+                Node::WideBranch { children, .. } => Arc::strong_count(children),
             });
         }
     }
-    Arc::make_mut(children)
+    Arc::make_mut(children).as_mut_slice()
 }
 
 /// Reads fields from all over the row, to bring it into the processor's cache.
@@ -246,6 +290,38 @@ fn key_of(id: AllocId) -> u128 {
     id.0.rotate_left(64)
 }
 
-fn digit(key: u128, shift: u8) -> usize {
-    (key >> shift) as usize % FANOUT
+/// The position of the digit that contains this bit of a key.
+fn shift_of(bit: u8) -> u8 {
+    if bit < FIRST_WIDE_BIT { bit / NARROW_BITS * NARROW_BITS } else { bit / WIDE_BITS * WIDE_BITS }
+}
+
+/// The position of `key` among the children of a branch. Their number is a power of two.
+fn digit(key: u128, shift: u8, children: &Children) -> usize {
+    ((key >> shift) as usize) & (children.len() - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_model::{JobType, NodeId, fixtures};
+
+    /// The bytes of all slots in this subtree, whether they are used or not.
+    fn slot_bytes(node: &Node) -> usize {
+        let own = node.branch().map_or(0, |(_, children)| size_of_val(children));
+        own + node.children().map(slot_bytes).sum::<usize>()
+    }
+
+    #[test]
+    fn the_ids_of_one_plan_fill_their_branches() {
+        const ROWS: usize = 1_024;
+        let template = fixtures::allocation(&fixtures::job("web", JobType::Service, 1), 0, NodeId(1));
+        let mut table = AllocationTable::default();
+        for ordinal in 0..ROWS as u64 {
+            table.insert(Arc::new(Allocation { id: AllocId::derive(7, ordinal), ..template.clone() }));
+        }
+        assert_eq!(table.values().count(), ROWS);
+        // A slot has 16 bytes. There is one for each row, and one for each branch.
+        let bytes = slot_bytes(table.root.as_ref().unwrap());
+        assert!(bytes <= 21 * ROWS, "{bytes} bytes");
+    }
 }
