@@ -56,11 +56,16 @@ pub async fn run(options: &Options, root: &Path) {
     tokio::time::sleep(Duration::from_secs(2)).await;
     let resident = servers[0].resident();
     let per_allocation = (resident.saturating_sub(resident_before) * 1024) as f64 / options.allocations as f64;
+    let anonymous = servers[0].anonymous();
+    // The log keeps its entries in memory for up to 2 s, and the server returns free pages 2 s after that.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let settled = servers[0].anonymous();
     report(json!({
         "bench": "control-plane", "case": "replay", "servers": options.servers, "nodes": options.nodes, "allocations": options.allocations,
         "seconds": seconds, "submitted_after": submitted, "reports": fleet.reports.load(Ordering::Relaxed), "allocations_per_second": options.allocations as f64 / seconds,
         "server_cpu_seconds": cpu[1..], "nodes_cpu_seconds": cpu[0], "server_rss_without_nodes_kb": resident_without_nodes,
         "server_rss_before_replay_kb": resident_before, "bytes_per_node": per_node, "server_rss_kb": resident, "bytes_per_allocation": per_allocation,
+        "server_anonymous_kb": anonymous, "server_anonymous_settled_kb": settled,
     }));
     if options.servers == 1 {
         drop(fleet);

@@ -94,8 +94,17 @@ impl Server {
 
     /// The resident memory in kB.
     pub fn resident(&self) -> u64 {
+        self.kilobytes_of("VmRSS:")
+    }
+
+    /// The resident memory in kB without the pages of files, such as the program.
+    pub fn anonymous(&self) -> u64 {
+        self.kilobytes_of("RssAnon:")
+    }
+
+    fn kilobytes_of(&self, label: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
-        status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+        status.lines().find_map(|line| line.strip_prefix(label)?.split_whitespace().next()?.parse().ok()).unwrap_or(0)
     }
 
     /// The CPU time since the process started.
