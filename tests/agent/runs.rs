@@ -56,6 +56,11 @@ fn one_call_runs_an_image_and_returns_its_result() {
     let mut slow = shell("exec busybox sleep 600");
     slow["Timeout"] = json!("1s");
     assert_eq!(post(&agent, "", START_AND_WAIT, &slow).1["Cause"], "timed-out");
+
+    let mut greedy = shell("busybox head -c 200000000 /dev/zero | busybox tail | busybox wc -c");
+    greedy["MemoryMB"] = json!(32);
+    let (_, run) = post(&agent, "", START_AND_WAIT, &greedy);
+    assert_eq!(json!([run["Status"], run["Cause"]]), json!(["failed", "out-of-memory"]), "{run}");
 }
 
 #[test]

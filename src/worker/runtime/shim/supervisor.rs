@@ -230,7 +230,10 @@ impl Supervisor {
                 break;
             }
         }
-        let mut exit = exit_record(self.task.status().ok().flatten(), self.task.oom_kills(), finished_at);
+        let oom_kills = self.task.oom_kills();
+        let mut exit = exit_record(self.task.status().ok().flatten(), oom_kills, finished_at);
+        // The result of a run may lack the work of the killed process.
+        exit.oom_killed |= self.results.is_some() && oom_kills > 0;
         exit.lease_revoked = self.fence.has_killed();
         exit.usage = self.task.usage();
         if exit.oom_killed {
