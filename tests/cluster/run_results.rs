@@ -117,7 +117,6 @@ fn a_sweep_is_whole_after_a_broken_node_and_a_dead_one() {
     let broken = cluster.node_id("c2");
     assert_ne!(cluster.get(&format!("/v1/node/{broken}/allocations")), json!([]), "the batch has used both nodes");
 
-    cluster.wait("the copies", |cluster| results(cluster, &batch).iter().all(|run| run["Result"].is_object()));
     cluster.cut_power("c1");
     cluster.wait("the loss", |cluster| cluster.get(&batch)["LostResults"] == 1);
     assert_whole(&cluster);

@@ -167,6 +167,10 @@ impl ServerHandle for LocalServer {
         self.server.find_runs(keys).boxed()
     }
 
+    fn request_result_copies(&self) -> bool {
+        self.server.request_result_copies()
+    }
+
     fn read_outputs<'a>(&'a self, records: &'a [RunRecord]) -> BoxFuture<'a, Vec<Result<RunOutput, ResultError>>> {
         async move {
             let outputs = self.server.read_outputs(records).await;

@@ -54,6 +54,13 @@ impl AwaitedResults {
     }
 }
 
+/// The runs of the batch among the awaited results of a node.
+fn of_batch<'a>(awaited: &'a OrdSet<ResultSource>, batch: &'a Batch) -> impl Iterator<Item = &'a BatchItem> {
+    let sources = awaited.range(ResultSource::before_batch(&batch.id)..);
+    let with_id = sources.take_while(|source| source.item.as_ref().is_some_and(|item| item.batch == batch.id));
+    with_id.filter(|source| source.run.namespace == batch.parent.namespace).filter_map(|source| source.item.as_ref())
+}
+
 pub(super) fn awaited_result_of(record: &RunRecord) -> Option<ResultSource> {
     if record.result.is_some() || record.not_copied.is_some() { None } else { record.result_source() }
 }
@@ -119,6 +126,13 @@ impl State {
         self.runs.awaited.contains(source)
     }
 
+    /// Whether a ready node has a result of the batch that awaits its copy.
+    pub fn is_copying_results(&self, batch: &Batch) -> bool {
+        let is_ready = |node: NodeId| self.node(node).is_some_and(|node| node.status == NodeStatus::Ready);
+        let mut of_ready_nodes = self.runs.awaited.0.iter().filter(|(node, _)| is_ready(**node));
+        of_ready_nodes.any(|(_, awaited)| of_batch(awaited, batch).next().is_some())
+    }
+
     /// Whether the servers have all parts of the result now.
     pub fn has_whole_copy(&self, result: &KeptResult) -> bool {
         let span = result.span();
@@ -159,18 +173,14 @@ impl State {
 
     /// The number of the succeeded runs of a batch for which [`Self::is_result_lost`] holds. Only runs of lost nodes are visited.
     pub fn lost_results(&self, batch: &Batch) -> u32 {
-        let namespace = &batch.parent.namespace;
-        let Some(stored) = self.stored_batch(namespace, &batch.id) else { return 0 };
+        let Some(stored) = self.stored_batch(&batch.parent.namespace, &batch.id) else { return 0 };
         let oldest = self.oldest_copy_offset();
         let mut lost = 0;
         for (_, positions) in stored.result_holders.iter().filter(|(node, _)| node.is_none_or(|node| self.is_down_or_gone(node))) {
             lost += positions.values().filter(|copy| copy.is_none_or(|offset| offset < oldest)).count();
         }
         for (_, awaited) in self.runs.awaited.0.iter().filter(|(node, _)| self.is_down_or_gone(**node)) {
-            for source in awaited.range(ResultSource::before_batch(&batch.id)..) {
-                let Some(item) = source.item.as_ref().filter(|item| item.batch == batch.id) else { break };
-                lost += usize::from(source.run.namespace == *namespace && stored.has_succeeded(item));
-            }
+            lost += of_batch(awaited, batch).filter(|item| stored.has_succeeded(item)).count();
         }
         u32::try_from(lost).unwrap_or(u32::MAX)
     }

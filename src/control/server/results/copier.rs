@@ -24,6 +24,9 @@ use pannier_util::clock::Timestamp;
 /// Results of this time share a request, and responses of this time share a pack.
 const LINGER: Duration = Duration::from_millis(400);
 
+/// For this time after [`Server::request_result_copies`], the copier does not linger.
+const URGENT_TIME: Duration = Duration::from_millis(100);
+
 /// Limits the requests that are younger than [`SLOW_AFTER`], and the large responses in memory.
 const MAX_REQUESTS: usize = 32;
 
@@ -50,6 +53,7 @@ pub(crate) struct ResultCopier {
     failing_nodes: BTreeMap<NodeId, Delay>,
     unready_results: BTreeMap<ResultSource, Delay>,
     next_retry: Option<Instant>,
+    urgent_until: Instant,
 }
 
 struct Response {
@@ -100,6 +104,7 @@ impl Controller for ResultCopier {
             failing_nodes: BTreeMap::new(),
             unready_results: BTreeMap::new(),
             next_retry: None,
+            urgent_until: Instant::now(),
         }
     }
 
@@ -150,9 +155,14 @@ impl Controller for ResultCopier {
         if has_new_runs && !server.copies_results() && Box::pin(server.raft().can_use_level(kept_result::SINCE)).await {
             server.results.has_begun.store(true, Ordering::Relaxed);
         }
+        if Instant::now() < self.urgent_until {
+            return;
+        }
         // Further nodes may be waiting for their turn.
         let pause = if self.young_requests(Instant::now()) < MAX_REQUESTS { LINGER } else { LINGER / 8 };
-        tokio::time::sleep(pause).await;
+        if tokio::time::timeout(pause, server.results.wanted.notified()).await.is_ok() {
+            self.urgent_until = Instant::now() + URGENT_TIME;
+        }
     }
 }
 

@@ -46,6 +46,8 @@ pub(crate) struct Results {
     nodes: OnceLock<Weak<dyn NodeResults>>,
     /// The copier has decided to begin the use of [`kept_result::SINCE`].
     has_begun: AtomicBool,
+    /// Notified when a request waits for copies.
+    wanted: tokio::sync::Notify,
     /// Held from the reading of records or packs until their change is committed.
     pub turn: tokio::sync::Mutex<()>,
 }
@@ -61,6 +63,12 @@ impl Server {
     pub(crate) fn copies_results(&self) -> bool {
         let has_level = self.results.has_begun.load(Ordering::Relaxed) || self.raft().level_in_use() >= kept_result::SINCE;
         has_level && self.results.nodes.get().is_some()
+    }
+
+    /// Lets the leader copy the awaited results now, without waiting for further ones. Returns whether the cluster copies results.
+    pub fn request_result_copies(&self) -> bool {
+        self.results.wanted.notify_one();
+        self.copies_results()
     }
 
     fn result_nodes(&self) -> Option<Arc<dyn NodeResults>> {

@@ -130,6 +130,11 @@ pub trait ServerHandle: Send + Sync + 'static {
         std::future::ready(found).boxed()
     }
 
+    /// Asks for the copies of the results that await them. Returns whether the cluster copies results.
+    fn request_result_copies(&self) -> bool {
+        false
+    }
+
     /// The output of each of these ended runs, from the servers' copies or from the nodes.
     fn read_outputs<'a>(&'a self, records: &'a [RunRecord]) -> BoxFuture<'a, Vec<Result<RunOutput, ResultError>>> {
         let outputs: Vec<_> = records.iter().map(|_| Err(ResultError::OnlyInLogs)).collect();

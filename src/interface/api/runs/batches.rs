@@ -46,11 +46,20 @@ pub async fn read(call: Call) -> HandlerResult {
     super::catch_up(&call).await?;
     let batch = find(&call, call.parameter())?;
     require(&call, Capability::ReadJob, &batch)?;
-    let changes = call.api.server.store().watch_table(Table::Batches);
-    let has_ended = |state: &State| state.batch(&namespace, call.parameter()).is_none_or(|batch| batch.has_ended());
-    wait::until(&call, changes, has_ended).await?;
+    let changes = call.api.server.store().watch_applied();
+    let is_over = |state: &State| state.batch(&namespace, call.parameter()).is_none_or(|batch| is_settled(&call, state, batch));
+    wait::until(&call, changes, is_over).await?;
     let batch = find(&call, &batch.id)?;
     wait::respond(&call, &describe(&call, &batch), batch.has_ended())
+}
+
+/// Whether the batch has ended, and each of its results is copied or counts as lost. If only copies are missing, it asks for them.
+fn is_settled(call: &Call, state: &State, batch: &Batch) -> bool {
+    if !batch.has_ended() {
+        return false;
+    }
+    let awaits_copies = state.is_copying_results(batch) && call.api.server.request_result_copies();
+    !awaits_copies
 }
 
 /// `PUT /v1/batch/:id/cancel`.

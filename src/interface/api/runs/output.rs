@@ -43,8 +43,9 @@ pub(super) async fn add(call: &Call, records: &[RunRecord], runs: &mut [Run]) {
             run.output_error = Some(format!("the output needs the capability {}", Capability::ReadLogs.name()));
         }
     }
-    let outputs = read(call, readable_records.into()).await;
-    for (run, output) in readable_runs.into_iter().zip(outputs) {
+    let readable_records: Arc<[RunRecord]> = readable_records.into();
+    let outputs = read(call, Arc::clone(&readable_records)).await;
+    for ((run, output), record) in readable_runs.into_iter().zip(outputs).zip(readable_records.iter()) {
         match output {
             Ok(output) => {
                 let (stdout, exact_stdout) = text_and_bytes(output.stdout);
@@ -57,7 +58,11 @@ pub(super) async fn add(call: &Call, records: &[RunRecord], runs: &mut [Run]) {
                 run.stdout_truncated = output.is_stdout_cut;
                 run.stderr_truncated = output.is_stderr_cut;
             }
-            Err(error) => run.output_error = Some(error.message),
+            Err(error) => {
+                run.output_error = Some(error.message);
+                // The loss may have become known during the read.
+                run.result_lost = call.visible(call.api.server.store().load()).run(record).result_lost;
+            }
         }
     }
 }
