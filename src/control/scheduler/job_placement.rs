@@ -50,6 +50,7 @@ impl Scheduler {
         // Building a map from a list takes far fewer comparisons of names than an insertion for each group.
         let mut counts_of_groups = Vec::with_capacity(reconciled.len());
         let mut queued_of_groups = Vec::with_capacity(reconciled.len());
+        decision.placements.reserve(reconciled.iter().filter(|row| !row.changes.places.is_empty()).count());
         let mut volumes = JobVolumes::new(view);
         reconciled.iter().filter(|row| !row.group.volumes.is_empty()).for_each(|row| volumes.add_group(row.group, &row.profile));
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {

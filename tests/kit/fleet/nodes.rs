@@ -192,7 +192,9 @@ async fn work(link: &RemoteLink, id: NodeId, running: &AtomicU64, reports: &Atom
     let mut known: BTreeSet<AllocId> = BTreeSet::new();
     loop {
         let Ok(batch) = link.assignments(id, after).await else { continue };
-        let fresh = batch.assignments.iter().map(|assignment| &assignment.allocation);
+        after = batch.index;
+        // The jobs are freed here. If thousands of nodes kept them while they report, this process would touch gigabytes of memory.
+        let fresh = batch.assignments.into_iter().map(|assignment| assignment.allocation);
         let fresh: Vec<_> = fresh.filter(|row| row.desired_status == AllocDesiredStatus::Run && !known.contains(&row.id)).collect();
         let updates: Vec<AllocationUpdate> = fresh
             .iter()
@@ -220,7 +222,6 @@ async fn work(link: &RemoteLink, id: NodeId, running: &AtomicU64, reports: &Atom
                 }
             }
         }
-        after = batch.index;
     }
 }
 
