@@ -15,9 +15,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
     for volume in state.volumes().filter(|volume| !volume.is_deleted()) {
         let Some(standby) = &volume.standby else { continue };
         let status = format!("pannier volume status{} {}", namespace_flag(&volume.namespace), volume.name);
-        if let Some(problem) = &standby.problem
-            && standby.set == volume.id
-        {
+        if let Some(problem) = &standby.problem {
             let title = if standby.policy.copies == 0 {
                 "has no snapshots"
             } else if standby.lacks_witness && volume.standby_nodes().any(|own| own.readiness == Readiness::Ready) {

@@ -1,4 +1,4 @@
-//! How long the loss of a failover is shown.
+//! Which volumes count as unprotected, and how long the loss of a failover is shown.
 
 use super::{at, cluster};
 use crate::conditions::{Conditions, Observations};
@@ -26,4 +26,17 @@ fn a_failover_from_before_a_recovery_is_not_shown_again() {
             assert_eq!(conditions.iter().any(|condition| condition.kind == ConditionKind::VolumeFailedOver), is_shown);
         }
     }
+}
+
+#[test]
+fn each_volume_of_an_unprotected_set_is_listed() {
+    let mut state = cluster(&[]);
+    for (id, name) in [(DATA, "data"), (VolumeId(2), "uploads")] {
+        let mut standby = Standby::new(StandbyPolicy::default(), DATA);
+        standby.problem = Some("its standby n2 does not answer".into());
+        let volume = Volume::new(id, "default".into(), name.into(), NodeId(1), at(0));
+        state.must(Write::put(Volume { standby: Some(standby.into()), ..volume }).into());
+    }
+    let conditions = Conditions::list(&state, &Observations::default(), at(100));
+    assert_eq!(conditions.iter().filter(|condition| condition.kind == ConditionKind::StandbyFailing).count(), 2);
 }
