@@ -226,6 +226,63 @@ fn each_revert_goes_further_back_and_settings_repeat_no_superseded_migration() {
     assert_eq!([deploy("1", "a"), deploy("1", "b"), deploy("4", "b")], ["a 3", "b 3", "b 4"]);
 }
 
+/// The migration refuses the password `wrong`, and notes each other run. Only version 1 of `web` becomes healthy.
+fn write_version(project: &Project, version: &str) {
+    let service = |script: &str| {
+        let image = format!("{}/app:1", project.registry.address);
+        json!({"image": image, "stop_signal": "SIGKILL", "volumes": ["db:/db"], "command": ["sh", "-c", script]})
+    };
+    let mut migrate = service(&format!("test $$PASSWORD != wrong && echo {version}-$$PASSWORD >> /db/runs"));
+    migrate["environment"] = json!({"PASSWORD": "${PASSWORD:?}"});
+    let mut web = service("sleep 600");
+    web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
+    web["healthcheck"] = json!({"test": format!("test {version} = 1"), "interval": "200ms", "retries": 2});
+    let file = json!({"name": "shop", "services": {"migrate": migrate, "web": web}, "volumes": {"db": {}}});
+    project.write("compose.yaml", &file.to_string());
+}
+
+fn at_first_version() -> Project {
+    let project = Project::new();
+    project.registry.push("app:1", &json!({}));
+    write_version(&project, "1");
+    project.ok(&["env", "set", "PASSWORD=first"]);
+    up(&project);
+    project
+}
+
+fn last_release(project: &Project) -> String {
+    project.ok(&["history"]).lines().nth(1).expect("a release").to_owned()
+}
+
+#[test]
+fn a_superseded_migration_runs_with_new_values() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = at_first_version();
+    write_version(&project, "2");
+    assert!(project.fails(&["up", "--wait"]).contains("The previous version runs again"));
+    assert!(project.fails(&["env", "set", "PASSWORD=wrong"]).contains("\"migrate\" has failed"));
+    project.ok(&["env", "set", "PASSWORD=second"]);
+    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 2-first 1-second");
+    assert!(last_release(&project).contains("migrate repeated"));
+}
+
+#[test]
+fn the_history_does_not_call_a_skipped_migration_repeated() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = at_first_version();
+    write_version(&project, "2");
+    project.fails(&["up", "--wait", "--no-rollback"]);
+    write_version(&project, "1");
+    up(&project);
+    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 2-first");
+    let release = last_release(&project);
+    assert!(release.contains("migrate updated"), "{release}");
+}
+
 #[test]
 fn a_tag_has_one_digest_within_a_release() {
     if !can_run(&PROGRAMS) {

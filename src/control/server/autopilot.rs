@@ -224,6 +224,11 @@ impl Server {
         Box::pin(record_level(self, AgreedLevel::FIRST)).await
     }
 
+    /// Must precede a release that repeats a superseded step. `apply` needs the record of the level to run that step.
+    pub(crate) async fn record_level_before_step(&self) -> Result<(), ServerError> {
+        Box::pin(record_level(self, AgreedLevel::OF_THIS_BUILD)).await
+    }
+
     /// Records the level before these volumes go back in time. `apply` needs that record to repeat the steps of a deployment in progress,
     /// and an only server does not write it otherwise. A failure does not hold up the recovery.
     pub(crate) async fn prepare_for_lost_steps(&self, volumes: &[&Arc<Volume>]) {

@@ -13,6 +13,9 @@ use pannier_model::workflow::Variables;
 use pannier_model::{Job, JobRef, Task, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
 
+/// Servers before this level skip a superseded step whose settings have changed, and all servers must reach the same state.
+const REPEATS_CHANGED_STEPS_SINCE: u32 = 18;
+
 impl State {
     /// The newest version of a job, with the digests that it runs now and the steps that it has finished.
     pub fn with_current_release(&self, job: &Job) -> Job {
@@ -60,13 +63,16 @@ impl State {
         digests
     }
 
-    /// Passes on the superseded steps that would run the same program on the same volumes.
+    /// Passes on the superseded steps that would run the same program on the same volumes. In a running Compose project, a step must also
+    /// have the same settings, because the plan of its release repeats it otherwise.
     fn keep_superseded_steps(&self, current: &Job, job: &Job, release: &mut Release) {
         let volumes = |job: &Job| -> BTreeSet<Text> {
             job.groups.iter().flat_map(|group| group.volumes.values()).map(|volume| volume.source.clone()).collect()
         };
         let has_release = job.project_key().is_some_and(|project| self.latest_release(&project).is_some());
-        let uses_level_17 = has_release || self.object::<AgreedLevel>(&()).is_some();
+        let agreed_level = self.object::<AgreedLevel>(&()).map(|agreed| agreed.level);
+        let uses_level_17 = has_release || agreed_level.is_some();
+        let repeats_changed_steps = has_release && !current.stop && agreed_level >= Some(REPEATS_CHANGED_STEPS_SINCE);
         for group in job.groups.iter().filter(|group| group.run_once && current.is_superseded(&group.name)) {
             let has_same_image = |task: &Task| match task.image().and_then(|image| release.shared_digests.get(image)) {
                 Some(shared) => current.recorded_digest(&group.name, task).is_none_or(|digest| digest == shared),
@@ -74,7 +80,8 @@ impl State {
                 None if !uses_level_17 => !task.refreshes_tag(),
                 None => !job.refreshes_tag(task),
             };
-            let is_same = current.group(&group.name).is_some_and(|old| old.has_same_programs(group))
+            let has_same_settings = |old: &TaskGroup| !repeats_changed_steps || runs_alike(current, old, job, group);
+            let is_same = current.group(&group.name).is_some_and(|old| old.has_same_programs(group) && has_same_settings(old))
                 && group.tasks.iter().all(has_same_image)
                 && volumes(current).is_subset(&volumes(job));
             let Some(outputs) = self.outputs_of_finished(job, group).filter(|_| is_same) else { continue };

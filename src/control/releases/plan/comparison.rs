@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::steps::skipped_steps;
 use super::{Draft, Note};
 use crate::deployed::with_dependencies;
 use crate::{Change, Container, DeployedJob, JobAction, Reversion, SubmittedJob, Writes, edit, is_cancelled_at_sites};
@@ -126,6 +127,7 @@ impl Draft<'_> {
             Some(JobAction::Revert(reversion)) => reversion.repeats_steps,
             _ => false,
         };
+        let skipped = current.zip(action).map(|(current, action)| skipped_steps(current, action)).unwrap_or_default();
         for group in &job.groups {
             let is_kept = repeats_steps && current.is_some_and(|current| self.keeps_step(current, job, group));
             if is_kept {
@@ -134,7 +136,7 @@ impl Draft<'_> {
             let change = match (action, current) {
                 (None, _) => None,
                 (Some(_), None) => Some(ServiceChange::Added),
-                (Some(_), Some(current)) => change_of(current, job, group, repeats_steps && !is_kept),
+                (Some(_), Some(current)) => change_of(current, job, group, repeats_steps && !is_kept, &skipped),
             };
             if self.stays_ended(&group.name, change) {
                 if change == Some(ServiceChange::Updated) {
@@ -279,7 +281,7 @@ fn has_failed(current: &DeployedJob, service: &Text) -> bool {
 }
 
 /// What the new version `job` does to a service.
-fn change_of(current: &DeployedJob, job: &Job, group: &TaskGroup, repeats_steps: bool) -> Option<ServiceChange> {
+fn change_of(current: &DeployedJob, job: &Job, group: &TaskGroup, repeats_steps: bool, skipped: &BTreeSet<Text>) -> Option<ServiceChange> {
     let old_job = &*current.job;
     let Some(old) = old_job.group(&group.name) else { return Some(ServiceChange::Added) };
     if job.periodic.is_some() {
@@ -290,7 +292,8 @@ fn change_of(current: &DeployedJob, job: &Job, group: &TaskGroup, repeats_steps:
     let is_replaced = !runs_alike(old_job, old, job, group) || job.has_other_digests(old_job, group);
     if group.run_once {
         let repeats = repeats_steps && (is_replaced || !old_job.is_superseded(&group.name));
-        (repeats || has_failed(current, &group.name)).then_some(ServiceChange::Repeated).or(is_replaced.then_some(ServiceChange::Updated))
+        let runs = (repeats || has_failed(current, &group.name)) && !skipped.contains(&group.name);
+        runs.then_some(ServiceChange::Repeated).or(is_replaced.then_some(ServiceChange::Updated))
     } else if is_replaced {
         Some(ServiceChange::Replaced)
     } else if (TaskGroup { count: group.count, ..old.clone() }) != *group || !keeps_place {

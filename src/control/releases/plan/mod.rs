@@ -12,6 +12,7 @@ mod networks;
 mod orphans;
 mod record;
 mod rollback;
+mod steps;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,7 +10,7 @@ use crate::jobs::has_handlers;
 use crate::{Registered, Server, ServerError, check_registration, request_id};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::project::values_path;
-use pannier_model::project_release::{ProjectRelease, ReleaseCause};
+use pannier_model::project_release::{ProjectRelease, ReleaseCause, ServiceChange};
 use pannier_model::release::Release;
 use pannier_model::variable::{VariableChange, VariableKey, check_items, check_path};
 use pannier_model::{Allocation, EvalTrigger, Job, JobKey, Text};
@@ -49,6 +49,9 @@ impl Server {
         if let Some(new) = writes.releases.last().filter(|release| release.create_index == 0) {
             let state = self.store().load();
             Box::pin(self.route_probes.note_closed_ports(&state, new)).await;
+            if repeats_superseded_step(&state, key, new) {
+                Box::pin(self.record_level_before_step()).await?;
+            }
         }
         let variables = Box::pin(self.variable_changes(key, &writes)).await?;
         let mut change = self.project_change(key, &writes, variables)?;
@@ -216,6 +219,12 @@ fn reverted_jobs<'a>(writes: &Writes, changes: &'a [JobChange]) -> Vec<&'a Job> 
         }
     }
     jobs
+}
+
+fn repeats_superseded_step(state: &State, project: &JobKey, release: &ProjectRelease) -> bool {
+    let jobs = state.jobs_of_project(project);
+    let mut repeated = release.changes.iter().filter(|(_, change)| **change == ServiceChange::Repeated);
+    repeated.any(|(service, _)| jobs.iter().any(|job| job.is_superseded(service)))
 }
 
 fn is_automatic(writes: &Writes) -> bool {
