@@ -40,7 +40,7 @@ fn main() {
     let (shims, main_process) = processes.split_at(processes.len() - 1);
     let rows = [
         ("all_mb", "memory of all processes, MB", megabytes(&processes, "Pss:")),
-        ("anonymous_mb", "the same without pages of files, MB", megabytes(&processes, "Anonymous:")),
+        ("anonymous_mb", "anonymous memory, MB", megabytes(&processes, "Anonymous:")),
         ("agent_mb", "memory of the agent alone, MB", megabytes(main_process, "Pss:")),
         ("shim_mb", "memory of a shim, MB", megabytes(shims, "Pss:") / shims.len() as f64),
         ("threads", "threads of the agent", figure(agent.pid(), "status", "Threads:") as f64),

@@ -211,8 +211,10 @@ fn is_failed_batch(condition: &Condition) -> bool {
 
 /// Whether the job is an ended run of a batch, and [`other_problems`] shows a failed batch of its parent in its place.
 fn is_shown_as_batch(job: &JobListStub, conditions: &[Condition]) -> bool {
-    let is_in_batch = job.batch_index.is_some() || job.in_image_batch;
-    let Some(run) = job.ended_run().filter(|_| is_in_batch) else { return false };
+    if job.batch_index.is_none() && !job.in_image_batch {
+        return false;
+    }
+    let Some(run) = job.ended_run() else { return false };
     conditions.iter().any(|row| is_failed_batch(row) && row.namespace == job.namespace && row.job_id.as_str() == &*run.parent.id)
 }
 

@@ -71,7 +71,9 @@ pub async fn run(context: Arc<Context>) {
             complete_round_at = Instant::now() + INTERVAL;
         }
         let (mut pause, mut is_delivered) = (INTERVAL, true);
-        if let Some(copies) = findings.unreported.filter(|_| !is_older_server) {
+        if let Some(copies) = findings.unreported
+            && !is_older_server
+        {
             if let Err(error) = context.report(VolumeReport::Copies(copies)).await {
                 tracing::debug!(%error, "cannot report the copies of volumes, will try again");
                 failures += 1;

@@ -102,7 +102,10 @@ impl Decision {
     }
 
     fn begin_if_due(&mut self, state: &State, row: &Backups, now: Timestamp) -> Option<Step> {
-        let due = next_backup(state, row, now).filter(|_| row.run.is_none())?;
+        if row.run.is_some() {
+            return None;
+        }
+        let due = next_backup(state, row, now)?;
         if due > now {
             self.next = Some(self.next.map_or(due, |next| next.min(due)));
         }
