@@ -48,9 +48,6 @@ pub(crate) async fn write(server: Arc<Server>, mut queue: mpsc::Receiver<Report>
             updates.extend(next.updates);
             waiting.push(next.done);
         }
-        // The instances of a job then follow each other, so all readers of the entry find their rows and their job in the processor's cache.
-        // The reports on one allocation keep their order.
-        updates.sort_by_cached_key(|update| update.id);
         let outcome = server.update_allocations(updates).await;
         for done in waiting {
             // The receiver may be gone; the report is written anyway.
