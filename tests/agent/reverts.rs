@@ -269,6 +269,21 @@ fn a_superseded_migration_runs_with_new_values() {
 }
 
 #[test]
+fn a_superseded_migration_runs_with_values_that_have_changed_after_down() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = at_first_version();
+    write_version(&project, "2");
+    project.fails(&["up", "--wait"]);
+    write_version(&project, "1");
+    project.ok(&["down"]);
+    project.ok(&["env", "set", "PASSWORD=second"]);
+    up(&project);
+    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 2-first 1-second");
+}
+
+#[test]
 fn the_history_does_not_call_a_skipped_migration_repeated() {
     if !can_run(&PROGRAMS) {
         return;

@@ -63,8 +63,8 @@ impl State {
         digests
     }
 
-    /// Passes on the superseded steps that would run the same program on the same volumes. In a running Compose project, a step must also
-    /// have the same settings, because the plan of its release repeats it otherwise.
+    /// Passes on the superseded steps that would run the same program on the same volumes. In a Compose project, a step must also have the
+    /// same settings, because the plan of its release repeats it otherwise.
     fn keep_superseded_steps(&self, current: &Job, job: &Job, release: &mut Release) {
         let volumes = |job: &Job| -> BTreeSet<Text> {
             job.groups.iter().flat_map(|group| group.volumes.values()).map(|volume| volume.source.clone()).collect()
@@ -72,7 +72,7 @@ impl State {
         let has_release = job.project_key().is_some_and(|project| self.latest_release(&project).is_some());
         let agreed_level = self.object::<AgreedLevel>(&()).map(|agreed| agreed.level);
         let uses_level_17 = has_release || agreed_level.is_some();
-        let repeats_changed_steps = has_release && !current.stop && agreed_level >= Some(REPEATS_CHANGED_STEPS_SINCE);
+        let repeats_changed_steps = has_release && agreed_level >= Some(REPEATS_CHANGED_STEPS_SINCE);
         for group in job.groups.iter().filter(|group| group.run_once && current.is_superseded(&group.name)) {
             let has_same_image = |task: &Task| match task.image().and_then(|image| release.shared_digests.get(image)) {
                 Some(shared) => current.recorded_digest(&group.name, task).is_none_or(|digest| digest == shared),

@@ -223,7 +223,8 @@ fn reverted_jobs<'a>(writes: &Writes, changes: &'a [JobChange]) -> Vec<&'a Job> 
 
 fn repeats_superseded_step(state: &State, project: &JobKey, release: &ProjectRelease) -> bool {
     let jobs = state.jobs_of_project(project);
-    let mut repeated = release.changes.iter().filter(|(_, change)| **change == ServiceChange::Repeated);
+    // After `down`, all services count as added.
+    let mut repeated = release.changes.iter().filter(|(_, change)| matches!(change, ServiceChange::Repeated | ServiceChange::Added));
     repeated.any(|(service, _)| jobs.iter().any(|job| job.is_superseded(service)))
 }
 
