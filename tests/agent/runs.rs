@@ -60,7 +60,7 @@ fn one_call_runs_an_image_and_returns_its_result() {
     let mut greedy = shell("busybox head -c 200000000 /dev/zero | busybox tail | busybox wc -c");
     greedy["MemoryMB"] = json!(32);
     let (_, run) = post(&agent, "", START_AND_WAIT, &greedy);
-    assert_eq!(json!([run["Status"], run["Cause"]]), json!(["failed", "out-of-memory"]), "{run}");
+    assert_eq!(json!([run["Status"], run["Cause"], run["ExitCode"]]), json!(["failed", "out-of-memory", 137]), "{run}");
 }
 
 #[test]

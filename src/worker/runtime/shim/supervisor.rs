@@ -231,9 +231,12 @@ impl Supervisor {
             }
         }
         let oom_kills = self.task.oom_kills();
-        let mut exit = exit_record(self.task.status().ok().flatten(), oom_kills, finished_at);
-        // The result of a run may lack the work of the killed process.
-        exit.oom_killed |= self.results.is_some() && oom_kills > 0;
+        let status = match self.task.status().ok().flatten() {
+            // The result may lack the work of the killed process. With cgroup v2, the kernel usually kills the whole task.
+            Some(ExitStatus::Code(0)) if self.results.is_some() && oom_kills > 0 => Some(ExitStatus::Signal(Signal::SIGKILL as i32)),
+            status => status,
+        };
+        let mut exit = exit_record(status, oom_kills, finished_at);
         exit.lease_revoked = self.fence.has_killed();
         exit.usage = self.task.usage();
         if exit.oom_killed {
