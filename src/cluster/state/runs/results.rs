@@ -126,11 +126,10 @@ impl State {
         self.runs.awaited.contains(source)
     }
 
-    /// Whether a ready node has a result of the batch that awaits its copy.
+    /// Whether a result of the batch awaits its copy, and does not count as lost.
     pub fn is_copying_results(&self, batch: &Batch) -> bool {
-        let is_ready = |node: NodeId| self.node(node).is_some_and(|node| node.status == NodeStatus::Ready);
-        let mut of_ready_nodes = self.runs.awaited.0.iter().filter(|(node, _)| is_ready(**node));
-        of_ready_nodes.any(|(_, awaited)| of_batch(awaited, batch).next().is_some())
+        let mut of_living_nodes = self.runs.awaited.0.iter().filter(|(node, _)| !self.is_down_or_gone(**node));
+        of_living_nodes.any(|(_, awaited)| of_batch(awaited, batch).next().is_some())
     }
 
     /// Whether the servers have all parts of the result now.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::wait;
 use crate::call::{Call, HandlerResult, done};
@@ -13,7 +14,11 @@ use pannier_model::batch::{Batch, BatchLimits};
 use pannier_model::{JobKey, Text};
 use pannier_state::batch_requests::{CancelBatch, DeleteBatch, RetryBatch};
 use pannier_state::{State, Table};
+use pannier_util::clock::Timestamp;
 use pannier_wire::types::run::{self, BatchRetryRequest, BatchRetryResponse};
+
+/// After this time, a wait no longer includes the copies of results. A node may stay unable to send one.
+const MAX_COPY_WAIT: Duration = Duration::from_secs(60);
 
 /// `GET /v1/batches`, the oldest first.
 pub async fn list(call: Call) -> HandlerResult {
@@ -50,13 +55,17 @@ pub async fn read(call: Call) -> HandlerResult {
     let is_over = |state: &State| state.batch(&namespace, call.parameter()).is_none_or(|batch| is_settled(&call, state, batch));
     wait::until(&call, changes, is_over).await?;
     let batch = find(&call, &batch.id)?;
-    wait::respond(&call, &describe(&call, &batch), batch.has_ended())
+    let is_settled = is_settled(&call, &call.api.server.store().load(), &batch);
+    wait::respond(&call, &describe(&call, &batch), is_settled)
 }
 
 /// Whether the batch has ended, and each of its results is copied or counts as lost. If only copies are missing, it asks for them.
 fn is_settled(call: &Call, state: &State, batch: &Batch) -> bool {
     if !batch.has_ended() {
         return false;
+    }
+    if batch.finished_at.is_none_or(|at| Timestamp::now().waited_since(at) >= MAX_COPY_WAIT) {
+        return true;
     }
     let awaits_copies = state.is_copying_results(batch) && call.api.server.request_result_copies();
     !awaits_copies

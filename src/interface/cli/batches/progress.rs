@@ -16,6 +16,9 @@ use pannier_wire::types::run::Batch;
 /// The server answers after this time, or as soon as the batch has ended.
 const QUERY_WAIT: Duration = Duration::from_secs(1);
 
+/// How long the servers may take for the copies of the last results.
+const COPY_WAIT: Duration = Duration::from_secs(60);
+
 /// The shortest times between two lines of progress.
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(2);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -62,7 +65,10 @@ pub async fn until_ended(client: &Client, mut batch: Batch, deadline: Option<Ins
         bail!("{} of {} runs have not ended in time; they continue", batch.counts.queued + batch.counts.running, batch.total);
     };
     followed?;
-    Ok(batch)
+    // The servers answer when they have copied the last results, or know that these are lost.
+    let copy_wait = deadline.map_or(COPY_WAIT, |deadline| COPY_WAIT.min(deadline.saturating_duration_since(Instant::now())));
+    let settled = client.batch(&batch.id, copy_wait).await.ok().filter(|settled| settled.status.has_ended());
+    Ok(settled.unwrap_or(batch))
 }
 
 async fn follow(client: &Client, batch: &mut Batch, shows_progress: bool) -> Result<(), ClientError> {
