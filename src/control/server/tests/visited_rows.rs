@@ -22,10 +22,10 @@ const SMALL: u32 = 20;
 const LARGE: u32 = 200;
 
 /// The limit for one controller and one change.
-const MAX_ROWS: u64 = 30;
+const MAX_ROWS: u64 = 16;
 
 /// How many more rows a controller may visit in the large cluster. It may see two entries in one round or in two.
-const MAX_GROWTH: u64 = 10;
+const MAX_GROWTH: u64 = 8;
 
 /// These controllers read all nodes at fixed intervals, and no change wakes them.
 const PERIODIC: [&str; 2] = ["down_nodes", "suspect_nodes"];

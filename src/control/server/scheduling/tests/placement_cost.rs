@@ -15,7 +15,7 @@ const LIMITS: &[(&str, f64)] = &[
     ("planning: heap allocations",                    1.0),
     ("planning: bytes kept",                        490.0),
     ("plan: heap allocations",                        4.9),
-    ("plan: bytes kept",                            525.0),
+    ("plan: bytes kept",                            505.0),
     ("plan: log bytes",                               8.0),
     ("link: heap allocations",                        7.3),
     ("link: bytes sent",                            265.0),
