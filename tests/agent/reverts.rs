@@ -269,18 +269,31 @@ fn a_superseded_migration_runs_with_new_values() {
 }
 
 #[test]
-fn a_superseded_migration_runs_with_values_that_have_changed_after_down() {
+fn after_down_a_superseded_migration_runs_only_if_it_is_changed_or_forced() {
     if !can_run(&PROGRAMS) {
         return;
     }
     let project = at_first_version();
+    project.ok(&["down"]);
+    up(&project);
     write_version(&project, "2");
     project.fails(&["up", "--wait"]);
     write_version(&project, "1");
     project.ok(&["down"]);
+    up(&project);
+    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 1-first 2-first");
+
+    project.ok(&["down"]);
     project.ok(&["env", "set", "PASSWORD=second"]);
     up(&project);
-    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 2-first 1-second");
+    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 1-first 2-first 1-second");
+
+    write_version(&project, "2");
+    project.fails(&["up", "--wait"]);
+    write_version(&project, "1");
+    project.ok(&["down"]);
+    project.ok(&["up", "--wait", "--force-recreate"]);
+    assert_eq!(echo(&project, "$(cat /db/runs)"), "1-first 1-first 2-first 1-second 2-second 1-second");
 }
 
 #[test]

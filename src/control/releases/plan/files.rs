@@ -89,10 +89,11 @@ impl Draft<'_> {
         let has_lost_data = has_lost_image_volume(deployed);
         for (job, step) in groups(files).filter(|(_, group)| group.run_once && applied.contains(&group.name)) {
             let Some(current) = deployed.job(&job.key.id) else { continue };
+            let repeats_after_down = current.job.stop && !current.job.is_superseded(&step.name);
             if (has_lost_data || current.undone_steps.contains(&step.name)) && !files.keeps_failed {
                 self.notes.push(Note::StepUndone(step.name.clone()));
                 forced.insert(step.name.clone());
-            } else if current.job.stop || (current.succeeded_steps.contains(&step.name) && repeats(files, step)) {
+            } else if repeats_after_down || (current.succeeded_steps.contains(&step.name) && repeats(files, step)) {
                 forced.insert(step.name.clone());
             }
         }
@@ -119,7 +120,9 @@ impl Draft<'_> {
         let old = self.deployed.running_job(id);
         let mut groups = Vec::new();
         for group in new.into_iter().flat_map(|job| &job.groups) {
-            groups.extend(merge.group(group, old.and_then(|old| old.group(&group.name))));
+            // A superseded step keeps its marks after `down` too, because any difference repeats it.
+            let superseding = self.deployed.job(id).map(|current| &*current.job).filter(|job| job.is_superseded(&group.name));
+            groups.extend(merge.group(group, old.or(superseding).and_then(|old| old.group(&group.name))));
         }
         let is_missing = |former: &&TaskGroup| merge.kept.contains(&former.name) && new.is_none_or(|new| new.group(&former.name).is_none());
         let written_count = groups.len();
