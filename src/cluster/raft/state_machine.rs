@@ -26,7 +26,8 @@ use pannier_util::blocking;
 type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
 pub(super) struct StateMachine {
-    state: State,
+    /// It has kilobytes, and openraft moves the state machine through many frames.
+    state: Box<State>,
     applied: Option<LogId>,
     membership: StoredMembership,
     store: Arc<Store>,
@@ -45,7 +46,7 @@ impl StateMachine {
         pressure: Arc<SnapshotPressure>,
         levels: Arc<Levels>,
     ) -> Self {
-        Self { state, applied: meta.last_log_id, membership: meta.last_membership, store, snapshots, pressure, levels }
+        Self { state: Box::new(state), applied: meta.last_log_id, membership: meta.last_membership, store, snapshots, pressure, levels }
     }
 
     /// A panic in `apply` would repeat on every server and at every start, so it must stop the server with its reason. If it only unwound
@@ -86,7 +87,7 @@ impl StateMachine {
     }
 
     fn publish(&self, changes: Vec<Changes>, replaced: bool) {
-        self.store.publish(Arc::new(self.state.clone()), changes, replaced);
+        self.store.publish(Arc::new(State::clone(&self.state)), changes, replaced);
     }
 }
 
@@ -123,7 +124,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder {
             counted: self.pressure.reset(),
             meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
-            state: self.state.clone(),
+            state: State::clone(&self.state),
             snapshots: Arc::clone(&self.snapshots),
             pressure: Arc::clone(&self.pressure),
         }
@@ -144,7 +145,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         })
         .await?;
         self.levels.note(level);
-        self.state = state;
+        *self.state = state;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership;
         self.pressure.reset();
