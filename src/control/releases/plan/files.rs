@@ -89,8 +89,9 @@ impl Draft<'_> {
         let has_lost_data = has_lost_image_volume(deployed);
         for (job, step) in groups(files).filter(|(_, group)| group.run_once && applied.contains(&group.name)) {
             let Some(current) = deployed.job(&job.key.id) else { continue };
-            let repeats_after_down = current.job.stop && !current.job.is_superseded(&step.name);
-            if (has_lost_data || current.undone_steps.contains(&step.name)) && !files.keeps_failed {
+            let is_undone = has_lost_data || current.undone_steps.contains(&step.name);
+            let repeats_after_down = current.job.stop && (is_undone || !current.job.is_superseded(&step.name));
+            if is_undone && !files.keeps_failed {
                 self.notes.push(Note::StepUndone(step.name.clone()));
                 forced.insert(step.name.clone());
             } else if repeats_after_down || (current.succeeded_steps.contains(&step.name) && repeats(files, step)) {
