@@ -17,10 +17,10 @@ const SAMPLES: usize = 12;
 /// Failures must span this long.
 const LASTING: Duration = Duration::from_secs(10);
 
-/// A route has recovered this long after its last failure.
+/// A route whose failures alternate with successes has recovered this long after its last failure.
 const RECOVERY: Duration = Duration::from_secs(60);
 
-/// The same if no request has succeeded since. A quiet site is not repaired just because nobody visits it.
+/// The time to recover if no request has succeeded since. A quiet site is not repaired just because nobody visits it.
 const RECOVERY_WITHOUT_PROOF: Duration = Duration::from_secs(600);
 
 /// A route has recovered earlier after so many successes that this number of failures was to be expected among them.
@@ -151,12 +151,17 @@ impl FailureWindow {
         };
         let failed = |sample: &Sample| sample.causes.iter().filter(is_unusual).map(|failures| failures.count).sum::<u64>();
         let position = self.samples.iter().position(|sample| failed(sample) > 0)?;
-        let (first, last) = (self.samples.iter().rfind(|sample| failed(sample) > 0)?, &self.samples[position]);
+        let first_position = self.samples.iter().rposition(|sample| failed(sample) > 0)?;
+        let (first, last) = (&self.samples[first_position], &self.samples[position]);
         let (failures, successes) = (self.samples.iter().map(failed).sum::<u64>(), requests_in(0..position));
         let is_down = position == 0 && failed(last) == last.requests && !self.may_be_repaired;
         let has_lasted = failures > 1 && first.age >= LASTING + if position == 0 { Duration::ZERO } else { last.age };
         let is_proven = last.age >= LASTING && successes.saturating_mul(failures) >= MISSING_FAILURES * (requests - successes);
-        let has_recovered = is_proven || (last.age >= RECOVERY && !is_down);
+        // An outage begins and ends within an interval, so its first and last samples may have successes.
+        let mut inner_samples = self.samples.iter().take(first_position).skip(position + 1);
+        let is_outage = inner_samples.all(|sample| failed(sample) == sample.requests);
+        let recovery = if is_outage { FAILURE_INTERVAL } else { RECOVERY };
+        let has_recovered = is_proven || (last.age >= recovery && !is_down);
         let main = *last.causes.iter().filter(is_unusual).max_by_key(|failures| failures.count)?;
         (has_lasted && !has_recovered).then_some(FailingRoute { requests, failures, main })
     }
@@ -171,14 +176,14 @@ mod tests {
     use super::FailureCause::{Abandoned, ServerError, Unreachable};
     use super::*;
 
-    /// Each character is an interval: `x` has `failed` failures among `requests`, `o` has none, `.` has no request, and `c` changes the
-    /// route. The result has a `!` for each interval after which the route is failing.
+    /// Each character is an interval: `x` has `failed` failures among `requests`, `m` has one, `o` has none, `.` has no request, and `c`
+    /// changes the route. The result has a `!` for each interval after which the route is failing.
     fn verdicts(cause: FailureCause, failed: u64, requests: u64, intervals: &str) -> String {
         let mut window = FailureWindow::default();
         let mut counters = RouteStatistics { failures: vec![Failures { cause, count: 0, address: None }], ..RouteStatistics::default() };
         let verdict = |interval| {
-            counters.decided += if matches!(interval, 'x' | 'o') { requests } else { 0 };
-            counters.failures[0].count += if interval == 'x' { failed } else { 0 };
+            counters.decided += if matches!(interval, 'x' | 'm' | 'o') { requests } else { 0 };
+            counters.failures[0].count += if interval == 'x' { failed } else { u64::from(interval == 'm') };
             if interval == 'c' {
                 window.note_change();
             }
@@ -200,6 +205,18 @@ mod tests {
         assert_eq!(verdicts(ServerError, 1, 1, "x....."), "------");
         assert_eq!(verdicts(ServerError, 1, 1_000, "xxxxxx"), "------");
         assert_eq!(verdicts(Abandoned, 10, 100, "xxxxxx"), "------");
+    }
+
+    #[test]
+    fn an_outage_ends_with_the_first_interval_without_a_failure() {
+        assert_eq!(verdicts(Unreachable, 2, 2, "omxxxxmoo"), "---!!!!--");
+        assert_eq!(verdicts(Unreachable, 2, 2, "omxxxxm.."), "---!!!!--");
+        assert_eq!(verdicts(Unreachable, 2, 2, "oxxxx.c.."), "---!!!---");
+    }
+
+    #[test]
+    fn failures_that_come_back_last_for_a_minute() {
+        assert_eq!(verdicts(Unreachable, 2, 2, "xxxoxo............"), "--!-!!!!!!!!!!!!--");
     }
 
     #[test]
