@@ -6,7 +6,8 @@ use super::observed::SeenStandby;
 use super::set::{Misfits, Set, Situation};
 use crate::downloads::volumes::{Images, images_on};
 use crate::volumes::moves::start::check_target;
-use pannier_model::standby::{CopyDefect, Readiness};
+use pannier_model::standby::{CopyDefect, CopyStatus, Readiness};
+use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, NodeStatus};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -82,6 +83,11 @@ impl Situation<'_> {
         if readiness == Readiness::Behind && copy.is_some_and(|copy| self.lag(copy) > max_lag) {
             text = format!("{text} by more than {}, so its copy would not be used by itself", go_duration::format(max_lag));
         }
+        if readiness == Readiness::NoCopy
+            && let Some(missing) = copy.and_then(|copy| self.missing_data(copy))
+        {
+            text = format!("{text} ({missing})");
+        }
         let cause = match readiness {
             Readiness::CannotRunJobs => self.misfits.get(&node).map(String::as_str),
             Readiness::LacksImages => match images_on(self.state, &self.set.volumes, node) {
@@ -95,6 +101,26 @@ impl Situation<'_> {
             Some(cause) => format!("{text}: {cause}"),
             None => text,
         })
+    }
+
+    /// Says which data a copy lacks, and why that affects the set's other volumes. `None` if it has no volume, and none was restored.
+    fn missing_data(&self, copy: &CopyStatus) -> Option<String> {
+        let copied_at = self.now - copy.age;
+        let has_others = self.set.volumes.iter().any(|volume| copy.has(volume));
+        let mut missing = Vec::new();
+        for volume in self.set.volumes.iter().filter(|volume| !copy.has(volume)) {
+            let restored_at = self.state.object::<Backups>(&BackupSubject::Volume(volume.id)).and_then(|backups| backups.restored_at);
+            if restored_at.is_some_and(|at| at > copied_at) {
+                missing.push(format!("the restored data of {}", volume.name));
+            } else if has_others {
+                missing.push(format!("the data of {}", volume.name));
+            }
+        }
+        if missing.is_empty() {
+            return None;
+        }
+        let effect = if has_others { ", and volumes that are used together can only fail over together" } else { "" };
+        Some(format!("it has not yet received {}{effect}", missing.join(" and ")))
     }
 
     /// The standbys that answer, the best one first.

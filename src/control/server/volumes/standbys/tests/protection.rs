@@ -3,11 +3,13 @@
 use super::super::requests::{self, Refusal};
 use super::super::takeover::Step;
 use super::super::{assignment, conversion, node_choice};
-use super::fixture::{MINUTE, PRIMARY, SPARE, STANDBY, Site, register_node};
+use super::fixture::{DATA, MINUTE, PRIMARY, SPARE, STANDBY, Site, register_node};
 use pannier_model::download::DownloadStatus;
 use pannier_model::standby::{CopyDefect, FailoverMode, KEEPER_ATTRIBUTE, LossEnd, Readiness, TakeoverKind};
-use pannier_model::{Eligibility, Job, MebiBytes, NodeId, NodeStatus};
+use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::{Eligibility, Job, MebiBytes, NodeId, NodeStatus, Volume, VolumeId};
 use pannier_state::Command;
+use pannier_state::objects::Write;
 
 fn site_with(readiness: Readiness) -> Site {
     let mut site = Site::new();
@@ -166,4 +168,27 @@ fn a_blocked_tcp_port_is_named_and_prevents_no_switch() {
     let problem = site.standby().problem.clone().unwrap();
     assert!(problem.contains("cannot reach TCP port 40123"), "{problem}");
     assert_eq!(site.request_switch(), Ok(()));
+}
+
+#[test]
+fn a_restored_volume_is_named_as_the_reason_why_its_set_cannot_fail_over() {
+    let mut site = Site::new();
+    let data = Volume::clone(site.volume());
+    let uploads = Volume::new(VolumeId(2), "default".into(), "uploads".into(), PRIMARY, data.create_time);
+    site.copy(STANDBY).volumes.push((uploads.id, 0));
+    site.state.must(Write::put(Volume { status: data.status.clone(), standby: data.standby.clone(), ..uploads }).into());
+    site.update_status();
+    assert_eq!(site.standby().problem, None);
+
+    site.state.must(Write::put(Volume { copy: 1, ..Volume::clone(site.volume()) }).into());
+    let backups = Backups::new(BackupSubject::Volume(DATA), "".into(), "".into(), site.now);
+    site.state.must(Write::put(Backups { restored_at: Some(site.now), ..backups }).into());
+    site.copy(STANDBY).age = MINUTE / 12;
+    site.update_status();
+    let problem = site.standby().problem.clone().unwrap();
+    let cause = "(it has not yet received the restored data of data, and volumes that are used together can only fail over together)";
+    assert!(problem.ends_with(cause), "{problem}");
+
+    site.pass_in_silence(MINUTE);
+    assert_eq!(site.step(), None);
 }
