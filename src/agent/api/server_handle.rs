@@ -269,6 +269,10 @@ impl ServerHandle for LocalServer {
         self.server.node_usage()
     }
 
+    fn server_usage(&self) -> BTreeMap<Text, NodeUsage> {
+        self.server.server_usage()
+    }
+
     fn node_for_volume(&self, state: &State, volume: &Volume, node: Option<NodeId>) -> Result<NodeId, String> {
         pannier_scheduler::node_for_volume(&View(state), volume, node)
     }

@@ -127,6 +127,9 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let earlier = directory.earlier_seal_key()?.map(Arc::new);
     let seal_keys = std::iter::once(Arc::clone(&seal_key)).chain(earlier).collect();
     let server = Server::start(raft.clone(), server_config(config, data_dir, seal_keys, &parts.metrics), &mut parts.tasks);
+    if !config.client.enabled {
+        server.report_disk_of(data_dir.join("server"));
+    }
     let mut new_authority = entry.new_authority;
     if entry.formation == Formation::Alone
         && let Some(authority) = new_authority.take()

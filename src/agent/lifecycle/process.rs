@@ -113,6 +113,9 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     let seal_key = Arc::new(TrustDirectory::new(data_dir, "server").standalone_seal_key()?);
     let server =
         Server::start(raft.clone(), server_config(config, data_dir, vec![Arc::clone(&seal_key)], &parts.metrics), &mut parts.tasks);
+    if !config.client.enabled {
+        server.report_disk_of(data_dir.join("server"));
+    }
     parts.raft = Some(raft);
     server.prepare_autoscaling().await.map_err(|error| AgentError::System(error.to_string()))?;
     prepare_network(&server, config.server.cluster_network).await?;

@@ -26,6 +26,7 @@ use super::projects::{ReleaseController, RouteProber};
 use super::rebalance::Rebalancer;
 use super::restarts::{CorrectedSettings, Restarter};
 use super::scheduling::Scheduler;
+use super::server_disks::DiskWatcher;
 use super::sites::SiteKeeper;
 use super::volumes::backups::{BackupScheduler, ClusterBackup, RecoveredLists};
 use super::volumes::moves::VolumeMover;
@@ -83,6 +84,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<SessionExpiry>(Arc::clone(server)));
     tasks.spawn(run::<NetworkAddresses>(Arc::clone(server)));
     tasks.spawn(run::<AutopilotController>(Arc::clone(server)));
+    tasks.spawn(run::<DiskWatcher>(Arc::clone(server)));
     tasks
 }
 

@@ -49,6 +49,7 @@ pub mod results;
 mod run_archive;
 mod scheduling;
 mod security;
+mod server_disks;
 mod server_metrics;
 mod sites;
 mod snapshots;
@@ -138,6 +139,7 @@ pub struct Server {
     restoring: tokio::sync::Mutex<()>,
     /// The health of all servers, while this one leads.
     health: Mutex<HealthReport>,
+    disks: server_disks::ServerDisks,
     /// Incremented to start garbage collection at once, independent of the thresholds.
     force_garbage: watch::Sender<u64>,
     deletion_clock: deletion_clock::DeletionClock,
@@ -196,6 +198,7 @@ impl Server {
             results: Default::default(),
             config,
             health: Mutex::default(),
+            disks: Default::default(),
             force_garbage: watch::Sender::new(0),
             deletion_clock: deletion_clock::DeletionClock::start(),
             reports,

@@ -307,3 +307,11 @@ async fn variables_are_encrypted_wherever_they_are_kept() {
     }
     assert!(bytes > 1_000, "there is a log");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_reports_its_disk_only_if_no_node_does() {
+    let lone = Lone::start().await;
+    assert_eq!(lone.server.own_disk().unwrap().disk.total, 0);
+    lone.server.report_disk_of(lone.directory.path().to_owned());
+    assert!(lone.server.own_disk().unwrap().disk.total > 0);
+}

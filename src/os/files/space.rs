@@ -25,3 +25,25 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(path)?;
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
+
+/// What a file system has used. The total of the bytes leaves out the free ones that are reserved for root, as `df` does.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    pub used_bytes: u64,
+    pub total_bytes: u64,
+    pub used_inodes: u64,
+    /// 0 if there is no limit.
+    pub total_inodes: u64,
+}
+
+/// The usage of the file system of `path`.
+pub fn usage(path: &Path) -> io::Result<Usage> {
+    let disk = rustix::fs::statvfs(path)?;
+    let used_blocks = disk.f_blocks.saturating_sub(disk.f_bfree);
+    Ok(Usage {
+        used_bytes: used_blocks.saturating_mul(disk.f_frsize),
+        total_bytes: used_blocks.saturating_add(disk.f_bavail).saturating_mul(disk.f_frsize),
+        used_inodes: disk.f_files.saturating_sub(disk.f_ffree),
+        total_inodes: disk.f_files,
+    })
+}

@@ -131,18 +131,48 @@ fn port_blocked(state: &State, node: &Node) -> Option<Condition> {
     })
 }
 
+/// A disk whose usage has reached [`DISK_NOTICE`].
+struct FillingDisk {
+    cause: String,
+    is_serious: bool,
+}
+
+impl FillingDisk {
+    fn of(usage: &NodeUsage) -> Option<Self> {
+        let NodeUsage { disk, inodes, .. } = *usage;
+        let percent = disk.percent().max(inodes.percent());
+        if percent < DISK_NOTICE {
+            return None;
+        }
+        let cause = if disk.percent() == percent {
+            format!("only {} of {} are free", human_size(disk.total.saturating_sub(disk.used)), human_size(disk.total))
+        } else {
+            format!("only {} of {} inodes are free: it has too many files", inodes.total.saturating_sub(inodes.used), inodes.total)
+        };
+        Some(Self { cause, is_serious: percent >= DISK_ALERT })
+    }
+}
+
+pub(super) fn add_server_disks(found: &mut Conditions, observations: &Observations) {
+    for (name, usage) in &observations.server_usage {
+        let Some(filling) = FillingDisk::of(usage) else { continue };
+        let title = format!("The disk of server {name} is filling");
+        let cause = format!("{}. Free space on the disk of its data directory: a server with a full disk stores no changes", filling.cause);
+        found.add(Condition {
+            importance: Importance::Harmless.when(!filling.is_serious),
+            ..condition(ConditionKind::DiskFilling, Subject::Server(name.clone()), name, &title, &cause, &[])
+        });
+    }
+}
+
 fn disk_filling(observations: &Observations, node: &Node) -> Option<Condition> {
     let problem = node.attributes.get(DISK_PROBLEM);
-    let NodeUsage { disk, inodes, .. } = observations.usage.get(&node.id).copied().unwrap_or_default();
-    let percent = disk.percent().max(inodes.percent());
-    let cause = if percent < DISK_NOTICE {
-        problem?.to_string()
-    } else if disk.percent() == percent {
-        format!("only {} of {} are free", human_size(disk.total.saturating_sub(disk.used)), human_size(disk.total))
-    } else {
-        format!("only {} of {} inodes are free: it has too many files", inodes.total.saturating_sub(inodes.used), inodes.total)
+    let filling = observations.usage.get(&node.id).and_then(FillingDisk::of);
+    let is_serious = problem.is_some() || filling.as_ref().is_some_and(|filling| filling.is_serious);
+    let cause = match filling {
+        Some(filling) => filling.cause,
+        None => problem?.to_string(),
     };
-    let is_serious = problem.is_some() || percent >= DISK_ALERT;
     // The disk may be the reason why a node is silent, unless the node was taken out of service.
     let is_retired = is_silent(node) && node.eligibility == Eligibility::Ineligible;
     let title = format!("The disk of node {} is filling", node.name);

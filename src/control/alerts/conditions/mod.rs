@@ -45,6 +45,8 @@ const MAX_TEXT: usize = 600;
 pub struct Observations {
     pub servers: Vec<ServerObservation>,
     pub usage: BTreeMap<NodeId, NodeUsage>,
+    /// The disks of the servers that have answered, by name. The totals are 0 for a server whose node reports the disk.
+    pub server_usage: BTreeMap<Text, NodeUsage>,
     pub clones: Vec<RefusedClone>,
     pub ingresses: Vec<IngressObservation>,
 }
@@ -71,6 +73,7 @@ impl Conditions {
         machines::add_clones(&mut found, observations);
         machines::add_open_machines(&mut found, state);
         machines::add_servers(&mut found, state, observations, now);
+        machines::add_server_disks(&mut found, observations);
         maintenance::add(&mut found, state, now);
         volume_copies::add(&mut found, state);
         waiting_boxes::add(&mut found, state);
@@ -148,6 +151,10 @@ pub fn end_note(state: &State, observations: &Observations, condition: &Conditio
     let server = |name: &Text| observations.servers.iter().find(|server| server.name == *name);
     match &condition.subject {
         Subject::Cluster if condition.kind == ConditionKind::QuorumAtRisk && observations.servers.is_empty() => None,
+        Subject::Server(name) if condition.kind == ConditionKind::DiskFilling => match server(name) {
+            None if !observations.servers.is_empty() => Some("the server was removed"),
+            _ => observations.server_usage.contains_key(name).then_some(""),
+        },
         // A dead server may be removed after a minute. It counts as down until it is back.
         Subject::Server(name) => server(name).map(|_| ""),
         Subject::Node(id) if state.node(*id).is_none() => Some("the node was removed"),

@@ -107,6 +107,34 @@ fn a_disk_has_two_thresholds() {
     assert_eq!([84, 85, 90].map(with), ["", "(disk-filling)", "disk-filling"]);
 }
 
+fn server_with_disk(used: u64) -> Observations {
+    let usage = NodeUsage { disk: Utilization { used, total: 100 }, ..NodeUsage::default() };
+    let servers = vec![ServerObservation { name: "s1".into(), is_alive: true, is_voter: true }];
+    Observations { servers, server_usage: [("s1".into(), usage)].into(), ..Default::default() }
+}
+
+#[test]
+fn the_disk_of_a_server_has_the_thresholds_of_a_node() {
+    let with = |used| kinds(&cluster(&[]), &server_with_disk(used), 1).join(" ");
+    assert_eq!([84, 85, 90].map(with), ["", "(disk-filling)", "disk-filling"]);
+}
+
+#[test]
+fn the_alert_of_a_servers_disk_ends_with_an_answer_or_a_removal() {
+    let state = cluster(&[]);
+    let conditions = Conditions::list(&state, &server_with_disk(95), at(1));
+    let filling = conditions.iter().next().unwrap();
+    assert_eq!(filling.title, "The disk of server s1 is filling");
+    let end = |observations: &Observations| end_note(&state, observations, filling, at(1));
+    assert_eq!(end(&Observations::default()), None);
+    let mut observations = server_with_disk(50);
+    assert_eq!(end(&observations), Some(""));
+    observations.server_usage.clear();
+    assert_eq!(end(&observations), None);
+    observations.servers[0].name = "s2".into();
+    assert_eq!(end(&observations), Some("the server was removed"));
+}
+
 #[test]
 fn a_full_disk_stays_listed_when_its_node_goes_down() {
     let mut state = cluster(&[]);

@@ -154,6 +154,7 @@ impl Listing {
         let observations = Observations {
             servers: servers.collect(),
             usage: server.node_usage(),
+            server_usage: server.server_usage(),
             ingresses: server.ingress_observations(),
             clones: server.refused_clones(),
         };

@@ -5,6 +5,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response};
 
 use super::link::LocalLink;
+use crate::server_disks;
 use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::job_keys::KeyRequest;
 use pannier_model::node_usage::NodeUsage;
@@ -138,6 +139,7 @@ impl LocalLink {
             path::HAS_FILE | path::FILE_PIECE | path::FILE_TRANSFER | path::FETCH_FILE if passed_on => {
                 Box::pin(self.0.handle_file_request(request)).await
             }
+            server_disks::PATH if passed_on => pannier_rpc::respond(request, 1024, |(): ()| async move { self.0.own_disk() }).await,
             path::KEYS => {
                 let keys = |(node, request): (NodeId, KeyRequest)| async move {
                     may_speak_for(node)?;

@@ -29,6 +29,7 @@ pub async fn list(call: Call) -> HandlerResult {
     let observations = Observations {
         servers: servers.collect(),
         usage: call.api.server.node_usage(),
+        server_usage: call.api.server.server_usage(),
         ingresses: call.api.server.ingress_observations(),
         clones: call.api.server.refused_clones(),
     };

@@ -230,6 +230,12 @@ pub trait ServerHandle: Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// The disks of the servers, by their names. Only the leader knows them.
+    #[doc(hidden)]
+    fn server_usage(&self) -> BTreeMap<Text, NodeUsage> {
+        BTreeMap::new()
+    }
+
     /// What the node receives at the moment. Only the leader knows it.
     fn transfer_of(&self, node: NodeId) -> Option<TransferProgress> {
         None
