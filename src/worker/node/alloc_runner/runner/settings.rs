@@ -66,12 +66,23 @@ impl AllocRunner {
         if self.read_versions(|instance| instance.is_tied) == Some(!is_tied) {
             self.shared.followed.cache().change_instance(self.id(), |instance| instance.is_tied = is_tied);
         }
+        if self.read_versions(|instance| instance.is_release_on_trial) == Some(true) && self.keeps_job_version() {
+            self.shared.followed.cache().change_instance(self.id(), |instance| instance.is_release_on_trial = false);
+        }
         watch.trial = self.judge_settings(watch.trial.take(), &mut watch.undone);
         self.announce_reverts(&mut watch.announced);
         self.restart_reverted_tasks();
         if !self.is_over() {
             self.settings = Some(watch);
         }
+    }
+
+    /// Whether a failure would not bring back an earlier version of the job, which could judge a value in its place.
+    fn keeps_job_version(&self) -> bool {
+        let allocation = &self.assignment.allocation;
+        let own_verdict = self.health.as_ref().and_then(HealthWatcher::report).map(|report| report.healthy);
+        let has_been_healthy = [allocation.health(), own_verdict, self.shared.reverts.health(self.id())].contains(&Some(true));
+        has_been_healthy || allocation.deployment.is_none() || self.assignment.job.is_automatic_revert()
     }
 
     /// Judges a task that has failed for good on trial, before that ends the allocation. Nothing would replace it on this node.

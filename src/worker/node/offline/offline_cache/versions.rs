@@ -6,6 +6,8 @@
 //!   given up --a user's restart, a release, or a failure of the former one--> tried again
 //! ```
 //!
+//! The failure of a new version of the job says nothing about a site's value. The version that the node restores judges the value.
+//!
 //! The types contain secrets, so they do not implement `Debug`.
 
 mod reverts;
@@ -60,6 +62,9 @@ pub struct Instance {
     terms: Terms,
     /// Whether it can run only on this node. A stopped allocation no longer says so.
     pub is_tied: bool,
+    /// A release has brought its version of the job, and is undone if the instance does not become healthy.
+    #[serde(default)]
+    pub is_release_on_trial: bool,
     /// Counts the changes of the versions in use. A verdict applies to one generation.
     pub generation: u64,
     tasks: BTreeMap<Text, TaskVersions>,
@@ -145,6 +150,7 @@ impl Versions {
             create_index: allocation.create_index,
             terms,
             is_tied: allocation.is_marked_tied(),
+            is_release_on_trial: false,
             generation: 0,
             tasks: BTreeMap::new(),
             given_up: Vec::new(),
@@ -154,8 +160,11 @@ impl Versions {
         if let Some(predecessor) = earlier.max_by_key(|other| (other.job_index == job_index, other.create_index)) {
             new.tasks.clone_from(&predecessor.tasks);
             new.given_up.clone_from(&predecessor.given_up);
-            if predecessor.job_index != job_index {
+            if predecessor.job_index == job_index {
+                new.is_release_on_trial = predecessor.is_release_on_trial;
+            } else {
                 is_release = predecessor.job_index < job_index && !terms.is_rollback;
+                new.is_release_on_trial = is_release;
                 new.begin_job_version(is_release);
             }
         }
@@ -312,6 +321,7 @@ impl Instance {
 
     /// The instance has been healthy.
     pub fn prove(&mut self, generation: u64) {
+        self.is_release_on_trial = false;
         if self.generation != generation {
             return;
         }

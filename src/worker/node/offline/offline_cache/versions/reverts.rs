@@ -59,10 +59,13 @@ fn versions_in(data: &Data) -> Vec<VariableVersion> {
 
 impl Versions {
     /// The instance has failed. With `auto_revert`, the job goes back from the versions that the instance has on trial.
+    ///
+    /// A site's value stays on trial if a release fails. Other variables may have come with the release.
     pub fn fail(&mut self, id: AllocId, generation: u64) {
         let Some(instance) = self.0.get_mut(&id).filter(|instance| instance.generation == generation) else { return };
         instance.note_failure();
-        let on_trial = instance.settings().filter(|setting| !setting.is_proven);
+        let is_excused = |setting: &Setting| instance.is_release_on_trial && is_of_site(&setting.subject);
+        let on_trial = instance.settings().filter(|setting| !setting.is_proven && !is_excused(setting));
         let versions = on_trial.filter_map(|setting| Some(news(setting.worked.as_ref()?, &setting.in_use))).flatten().collect();
         let fault = Fault::Unhealthy(instance.group.clone());
         self.give_up(id, versions, &fault);

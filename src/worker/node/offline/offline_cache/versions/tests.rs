@@ -129,11 +129,53 @@ fn a_deleted_or_denied_variable_is_erased() {
 }
 
 #[test]
-fn a_release_tries_a_value_that_was_given_up_and_can_go_back() {
+fn a_release_tries_a_value_that_was_given_up_and_can_go_back_once_it_stays() {
     let mut versions = shop();
     versions.start(TILL, 2, View::NEWEST);
     versions.judge(TILL, false);
     versions.add(SUCCESSOR, "till", 2);
+    assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 2);
+    versions.of(SUCCESSOR).is_release_on_trial = false;
+    versions.judge(SUCCESSOR, false);
+    assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 1);
+}
+
+/// The till has started with version 2 of the value. Then a release has failed, and so has its replacement after a restart of the agent.
+fn shop_after_failed_release() -> Versions {
+    let mut versions = shop();
+    versions.start(TILL, 2, View::NEWEST);
+    for id in [SUCCESSOR, AllocId(4)] {
+        versions.add(id, "till", 2);
+        assert_eq!(versions.start(id, 2, View::NEWEST), 2);
+        versions.judge(id, false);
+        for instance in versions.0.values_mut() {
+            *instance = serde_json::from_slice(&serde_json::to_vec(&*instance).unwrap()).unwrap();
+        }
+    }
+    versions
+}
+
+#[test]
+fn only_the_restored_version_judges_a_value_after_a_failed_release() {
+    let placed = AllocId(5);
+    // The node revives the old allocation, or the servers place the old version, or they roll the job back.
+    for (restored, job_index, is_rollback) in [(TILL, 1, false), (placed, 1, false), (placed, 3, true)] {
+        for (is_healthy, value, reported) in [(true, 2, 0), (false, 1, 1)] {
+            let mut versions = shop_after_failed_release();
+            versions.add_with(restored, "till", job_index, Terms { is_rollback, ..Terms::default() });
+            assert_eq!(versions.start(restored, 2, View::InUse), 2);
+            versions.judge(restored, is_healthy);
+            assert_eq!(versions.start(restored, 2, View::NEWEST), value);
+            assert_eq!(versions.of(restored).status().given_up.len(), reported);
+        }
+    }
+}
+
+#[test]
+fn a_release_that_has_been_healthy_judges_the_next_value() {
+    let mut versions = shop();
+    versions.add(SUCCESSOR, "till", 2);
+    versions.judge(SUCCESSOR, true);
     assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 2);
     versions.judge(SUCCESSOR, false);
     assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 1);
