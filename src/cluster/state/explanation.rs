@@ -7,7 +7,7 @@ use super::condition::{Example, JobProblem, ProblemKind};
 use super::projects::VersionName;
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupSubject, Backups};
-use pannier_model::{Job, JobKey, NodeStatus, Volume};
+use pannier_model::{Allocation, Job, JobKey, NodeStatus, Volume};
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 pub use pannier_util::shell::namespace_flag;
@@ -56,6 +56,17 @@ impl State {
             return Some((format!("pannier site replace {}", quoted(site)), newest.time));
         }
         Some((format!("pannier volume restore{} {}", namespace_flag(&volume.namespace), self.volume_argument(volume)), newest.time))
+    }
+
+    /// The command that restarts this instance of `job`, and none at another site.
+    pub fn restart_command(&self, job: &Job, allocation: &Allocation) -> String {
+        let site = self.node(allocation.node_id).and_then(|node| node.site());
+        match job.project_key().zip(site) {
+            Some((project, site)) => {
+                format!("{} --site {} {}", project_command("restart", &project), quoted(site), quoted(&allocation.group))
+            }
+            None => format!("pannier alloc restart{} {}", namespace_flag(&job.key.namespace), allocation.id.short()),
+        }
     }
 
     /// Identifies the volume in a command.

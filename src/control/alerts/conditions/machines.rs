@@ -81,6 +81,7 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
         affected.extend(state.jobs_routed_only_by(node, &others).map(|job| jobs::subject_of(job)));
     }
     let verb = if node.status == NodeStatus::Down { "is down" } else { "does not answer" };
+    let of_site = node.site().map(|site| format!(" of site {site}")).unwrap_or_default();
     let is_dead_server = observations.servers.iter().any(|server| server.name == node.name && !server.is_alive);
     let also = if is_dead_server { "; it is also a server" } else { "" };
     let cause = if affected.is_empty() && state.maintenance_since(node).is_some() {
@@ -101,7 +102,7 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
         importance: Importance::Harmless.when(node.eligibility == Eligibility::Ineligible && affected.is_empty()),
         since: (!node.is_suspect).then_some(node.status_updated_at),
         jobs: affected.into_iter().collect(),
-        ..about_node(ConditionKind::NodeDown, node, &format!("Node {} {verb}", node.name), &cause)
+        ..about_node(ConditionKind::NodeDown, node, &format!("Node {}{of_site} {verb}", node.name), &cause)
     }
 }
 

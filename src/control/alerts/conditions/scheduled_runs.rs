@@ -4,8 +4,7 @@ use pannier_model::node_revert::{short_list, site_and_name};
 use pannier_model::{Allocation, Job, TaskState};
 use pannier_state::State;
 use pannier_state::condition::{JobProblem, ProblemKind};
-use pannier_state::explanation::project_command;
-use pannier_util::shell::{namespace_flag, quoted};
+use pannier_util::shell::namespace_flag;
 
 /// The cause and the commands. `None` if the problem is not a failed run.
 pub(super) fn explain(state: &State, job: &Job, problem: &JobProblem) -> Option<(String, Vec<String>)> {
@@ -19,11 +18,6 @@ pub(super) fn explain(state: &State, job: &Job, problem: &JobProblem) -> Option<
     let places = short_list(failed.filter_map(|other| state.node(other.node_id)).map(|node| site_and_name(node)).collect());
     let namespace = namespace_flag(&job.key.namespace);
     let id = row.id.short();
-    let site = state.node(row.node_id).and_then(|node| node.site());
-    let repeat = match job.project_key().zip(site) {
-        Some((project, site)) => format!("{} --site {} {}", project_command("restart", &project), quoted(site), quoted(&row.group)),
-        None => format!("pannier alloc restart{namespace} {id}"),
-    };
     let cause = format!("{} on {places}: {}. A restart repeats the run", row.group, problem.cause);
-    Some((cause, vec![format!("pannier alloc logs{namespace} -stderr {id}"), repeat]))
+    Some((cause, vec![format!("pannier alloc logs{namespace} -stderr {id}"), state.restart_command(job, row)]))
 }

@@ -8,6 +8,7 @@ mod maintenance;
 mod projects;
 mod recipients;
 mod replacements;
+mod sites;
 mod standbys;
 mod start_failures;
 

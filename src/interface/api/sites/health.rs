@@ -20,7 +20,7 @@ pub fn of_instance(state: &State, job: &Job, row: &Allocation, now: Timestamp) -
             let message = format!(
                 "{} has failed in its last scheduled run; `{}` repeats it",
                 subject(job, &row.group),
-                restart_command(state, job, row)
+                state.restart_command(job, row)
             );
             let problem = SiteProblem { health: SiteHealth::Warning, message, command: next_command(state, job, row) };
             return (SiteHealth::Warning, Some(problem));
@@ -63,23 +63,16 @@ pub(super) fn subject(job: &Job, group: &str) -> String {
     }
 }
 
-pub(super) fn restart_command(state: &State, job: &Job, row: &Allocation) -> String {
-    command_for(state, job, row, "restart", "restart")
-}
-
 fn next_command(state: &State, job: &Job, row: &Allocation) -> String {
     let has_run = row.task_states.values().any(|task| task.started_at.is_some());
-    command_for(state, job, row, if has_run { "logs" } else { "ps" }, "status")
-}
-
-fn command_for(state: &State, job: &Job, row: &Allocation, compose_verb: &str, alloc_verb: &str) -> String {
+    let compose_verb = if has_run { "logs" } else { "ps" };
     let site = state.node(row.node_id).and_then(|node| node.site());
     let namespace = namespace_flag(&job.key.namespace);
     match job.project().zip(site) {
         Some((project, site)) => {
             format!("pannier compose -p {} {compose_verb}{namespace} --site {} {}", quoted(project), quoted(site), quoted(&row.group))
         }
-        None => format!("pannier alloc {alloc_verb}{namespace} {}", row.id.short()),
+        None => format!("pannier alloc status{namespace} {}", row.id.short()),
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) fn notes(server: &dyn ServerHandle, state: &State, status: &SiteStatu
             notes.push(SiteProblem {
                 health: SiteHealth::Healthy,
                 message: format!("{subject} started before the last change of {path}; a new value waits {wait}. To apply it now:"),
-                command: health::restart_command(state, job, &instance.allocation),
+                command: state.restart_command(job, &instance.allocation),
             });
         }
     }
