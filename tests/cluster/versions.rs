@@ -274,6 +274,8 @@ fn a_node_is_upgraded_when_it_returns_and_in_the_stages_of_a_job() {
     cluster.cli("s1", &["job", "run", "-detach", job.to_str().expect("UTF-8")]);
     let output = cluster.cli("s1", &["operator", "upgrade", "-stages", "till", old.to_str().expect("UTF-8")]);
     assert!(output.contains("the servers will upgrade the remaining node"), "{output}");
+    cluster.wait("the observation", |cluster| cluster.cli("s1", &["operator", "upgrade", "-status"]).contains("observing until 2"));
+    cluster.cli("s1", &["operator", "upgrade", "-promote"]);
     cluster.wait("the stages to pass", |cluster| cluster.cli("s1", &["operator", "upgrade", "-status"]).contains("= complete"));
     let status = cluster.cli("s1", &["operator", "upgrade", "-status"]);
     assert!(status.lines().any(|line| ["c1", "pilot", "upgraded"].iter().all(|word| line.contains(word))), "{status}");
@@ -317,7 +319,7 @@ const STAGED_JOB: &str = r#"job "till" {
     max_parallel = 1
     stage "pilot" {
       sites   = ["c1"]
-      observe = "1s"
+      observe = "1h"
     }
   }
   group "till" {

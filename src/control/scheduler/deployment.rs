@@ -401,7 +401,7 @@ pub fn next_stage(deployment: &Deployment, progress: Progress, named: Option<&[S
     match progress.state {
         _ if named.is_some() => Err(PromotionError::StageOfGroup),
         _ if deployment.status == DeploymentStatus::Paused => Err(PromotionError::Paused),
-        StageState::Observing | StageState::WaitingForApproval | StageState::WaitingForNodes => Ok(progressed(
+        state if state.allows_promotion() => Ok(progressed(
             deployment,
             Progress { stage: progress.stage + 1, state: StageState::Updating, ..progress },
             description::RUNNING,

@@ -20,7 +20,7 @@ pub struct AgentUpgrade {
     pub checksum: Text,
     /// Each has its own windows. A later change of the job that they came from has no effect.
     pub stages: Vec<Stage>,
-    /// The number of stages that have started.
+    /// The number of stages that have started. It is one more after a promotion has ended the observation of the last stage.
     pub started_stages: u32,
     pub state: StageState,
     pub status: UpgradeStatus,
@@ -113,14 +113,18 @@ impl AgentUpgrade {
 
     /// Whether the next stage waits for an approval, or for absent nodes of the stage before it.
     pub fn can_be_approved(&self) -> bool {
-        self.status == UpgradeStatus::Running
-            && matches!(self.state, StageState::WaitingForApproval | StageState::WaitingForNodes)
-            && (self.started_stages as usize) < self.stages.len()
+        self.allows_promotion() && self.state != StageState::Observing
     }
 
-    /// Starts the next stage if it [can be approved](Self::can_be_approved). Returns whether it did.
+    /// A promotion cannot end the wait for absent nodes after the last stage, because they still need the program.
+    fn allows_promotion(&self) -> bool {
+        let has_next_stage = (self.started_stages as usize) < self.stages.len();
+        self.status == UpgradeStatus::Running && self.state.allows_promotion() && (has_next_stage || self.state == StageState::Observing)
+    }
+
+    /// Starts the next stage, or ends the observation of the last one. Returns `false` if no stage allows a promotion.
     pub fn approve(&mut self) -> bool {
-        let waits = self.can_be_approved();
+        let waits = self.allows_promotion();
         if waits {
             self.started_stages += 1;
             self.state = StageState::Updating;

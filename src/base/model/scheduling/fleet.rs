@@ -155,6 +155,11 @@ impl StageState {
         !matches!(self, Self::Updating | Self::Downloading | Self::Finished)
     }
 
+    /// Whether a promotion ends the stage of a deployment or an upgrade: all its nodes that can be reached have had their turn.
+    pub fn allows_promotion(self) -> bool {
+        matches!(self, Self::Observing | Self::WaitingForApproval | Self::WaitingForNodes)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Updating => "updating",

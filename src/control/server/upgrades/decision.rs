@@ -267,7 +267,7 @@ mod tests {
         fleet.report(0, Outcome::Upgraded);
         assert_eq!(fleet.after(0), [1]);
         fleet.report(1, Outcome::Upgraded);
-        assert!(fleet.after(59).is_empty() && !fleet.upgrade.approve());
+        assert!(fleet.after(59).is_empty() && !fleet.upgrade.can_be_approved());
         assert!(fleet.after(1).is_empty() && fleet.upgrade.approve());
         assert_eq!(fleet.after(0), [3]);
         fleet.report(3, Outcome::Upgraded);
@@ -276,6 +276,30 @@ mod tests {
         assert_eq!(fleet.after(0), [2]);
         fleet.report(2, Outcome::Upgraded);
         fleet.after(0);
+        assert_eq!(fleet.upgrade.status, UpgradeStatus::Complete);
+    }
+
+    #[test]
+    fn a_promotion_ends_the_observation_of_each_stage() {
+        let mut fleet = Fleet::new(&[("a", 0), ("b", 1), ("c", 1)]);
+        for stage in &mut fleet.upgrade.stages {
+            stage.observe = Duration::from_secs(3600);
+        }
+        fleet.nodes[2].status = NodeStatus::Down;
+        for node in [0, 1] {
+            assert_eq!(fleet.after(1), [node]);
+            assert!(!fleet.upgrade.approve(), "a node is being upgraded");
+            fleet.report(node, Outcome::Upgraded);
+            assert!(fleet.after(1).is_empty());
+            assert_eq!(fleet.upgrade.state, StageState::Observing);
+            assert!(fleet.upgrade.approve());
+        }
+        assert!(fleet.after(1).is_empty());
+        assert!(!fleet.upgrade.approve(), "only the absent node is left");
+        fleet.nodes[2].status = NodeStatus::Ready;
+        assert_eq!(fleet.after(1), [2]);
+        fleet.report(2, Outcome::Upgraded);
+        fleet.after(1);
         assert_eq!(fleet.upgrade.status, UpgradeStatus::Complete);
     }
 

@@ -16,6 +16,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::agent_upgrade::{AgentUpgrade, Obstacle, UpgradeStatus, UpgradeStep, UpgradeTarget};
 use pannier_model::fleet::{Hold, StageState, Staging};
 use pannier_model::node::NodeStatus;
+use pannier_model::stage_verdict::StageWait;
 use pannier_model::{JobKey, Node, NodeId};
 use pannier_scheduler::stage_upgrade;
 use pannier_state::objects::Write;
@@ -84,7 +85,9 @@ pub async fn change(call: Call) -> HandlerResult {
         let running = state.named::<AgentUpgrade>(call.parameter()).filter(|upgrade| upgrade.status == UpgradeStatus::Running);
         let mut upgrade = AgentUpgrade::clone(running.ok_or_else(|| ApiError::not_found("no upgrade is running for this processor"))?);
         if promote && !upgrade.approve() {
-            return Err(ApiError::bad_request("no stage waits for an approval or for nodes; see `pannier operator upgrade -status`"));
+            return Err(ApiError::bad_request(
+                "no stage waits for an approval or for nodes, and none is observed; see `pannier operator upgrade -status`",
+            ));
         }
         upgrade.skips_windows |= skip_windows;
         let described = convert(&call, &state, &upgrade, Timestamp::now());
@@ -156,6 +159,12 @@ fn convert(call: &Call, state: &State, upgrade: &AgentUpgrade, now: Timestamp) -
         UpgradeStatus::Failed => AgentUpgradeStatus::Failed,
     };
     let needs_promotion = upgrade.can_be_approved();
+    let wait = upgrade.stage_wait(|id| state.node(id).map(|node| &**node), now);
+    let is_observed = upgrade.status == UpgradeStatus::Running && upgrade.state == StageState::Observing;
+    let observed_until = match &wait {
+        Some(StageWait::Observation { until }) if is_observed => Timestamp(until.seconds().saturating_mul(1_000_000_000)).rfc3339(),
+        _ => String::new(),
+    };
     let status_description = match (upgrade.status, &upgrade.lacking_leader) {
         (UpgradeStatus::Complete, _) => String::new(),
         (UpgradeStatus::Failed, _) => {
@@ -166,20 +175,24 @@ fn convert(call: &Call, state: &State, upgrade: &AgentUpgrade, now: Timestamp) -
         }
         _ if needs_promotion && upgrade.state == StageState::WaitingForNodes => {
             let next = name_of(upgrade.started_stages);
-            let wait = upgrade.stage_wait(|id| state.node(id).map(|node| &**node), now);
             let reason = wait.map_or_else(String::new, |wait| format!(". The current stage has not passed: {wait}"));
             format!("waiting for nodes; `pannier operator upgrade -promote` starts stage {next:?} without them{reason}")
         }
         _ if needs_promotion => format!("stage {:?} waits for `pannier operator upgrade -promote`", name_of(upgrade.started_stages)),
+        _ if !observed_until.is_empty() => {
+            format!("observing until {observed_until}; `pannier operator upgrade -promote` ends the observation")
+        }
         _ => upgrade.state.name().replace('-', " "),
     };
+    let last_started = upgrade.stages.iter().take(upgrade.started_stages as usize).next_back();
     api::AgentUpgrade {
         processor: upgrade.processor.to_string(),
         sha256: upgrade.checksum.to_string(),
         status,
         status_description,
-        stage: upgrade.started_stages.checked_sub(1).map(name_of).unwrap_or_default(),
+        stage: last_started.map(|stage| stage.name.to_string()).unwrap_or_default(),
         needs_promotion,
+        observed_until,
         skip_windows: upgrade.skips_windows,
         nodes: nodes.collect(),
         start_time: upgrade.started_at.0,

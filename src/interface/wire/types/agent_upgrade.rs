@@ -29,8 +29,11 @@ pub struct AgentUpgrade {
     pub status_description: String,
     /// The last stage that has started.
     pub stage: String,
-    /// Whether a promotion would start the next stage: it waits for an approval, or for nodes of the stage before it.
+    /// Whether the next stage waits for an approval, or for nodes of the stage before it. A promotion starts it.
     pub needs_promotion: bool,
+    /// When the observation of the stage ends, in RFC 3339. Absent if it is not observed. A promotion ends it at once.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub observed_until: String,
     pub skip_windows: bool,
     pub nodes: Vec<NodeUpgrade>,
     /// In nanoseconds since the epoch.
@@ -85,7 +88,7 @@ pub struct AgentUpgradeRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentUpgradeChange {
-    /// Starts the stage that waits for an approval.
+    /// Starts the stage that waits for an approval or for nodes, or ends an observation.
     pub promote: bool,
     pub skip_windows: bool,
 }

@@ -90,11 +90,14 @@ pub async fn change(session: &Session, wanted: AgentUpgradeChange, json: bool) -
     if upgrades.is_empty() {
         bail!("no upgrade is pending; start one with `pannier operator upgrade -stages JOB FILE`");
     }
-    if wanted.promote && !upgrades.iter().any(|upgrade| upgrade.needs_promotion) {
-        bail!("no stage waits for an approval or for nodes; see `pannier operator upgrade -status`");
+    // The approval for one processor must not end the observation for another one.
+    let is_any_waiting = upgrades.iter().any(|upgrade| upgrade.needs_promotion);
+    let is_promoted = |upgrade: &AgentUpgrade| if is_any_waiting { upgrade.needs_promotion } else { !upgrade.observed_until.is_empty() };
+    if wanted.promote && !upgrades.iter().any(is_promoted) {
+        bail!("no stage waits for an approval or for nodes, and none is observed; see `pannier operator upgrade -status`");
     }
     for upgrade in &upgrades {
-        let change = AgentUpgradeChange { promote: wanted.promote && upgrade.needs_promotion, skip_windows: wanted.skip_windows };
+        let change = AgentUpgradeChange { promote: wanted.promote && is_promoted(upgrade), skip_windows: wanted.skip_windows };
         session.client.change_agent_upgrade(&upgrade.processor, &change).await?;
     }
     status(session, json).await
