@@ -67,6 +67,7 @@ fn follow_first_fleet(site: &Site) {
 
     server.write("compose.yaml", &file.replace("shop:1.0", "shop:1.2"));
     let output = server.run_failing(&guide.file("health check fails, and deploy again:"));
+    assert!(output.contains("\"till\" is unhealthy at site shop-1; its check says: "), "{output}");
     guide.shows(&output, "The previous version runs again");
     wait_for_release(server, "1.1");
 

@@ -10,7 +10,7 @@ use pannier_client::{ApiRequest, Client, ClientError};
 use pannier_model::event_kind;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job_fields::JobFields;
-use pannier_wire::types::project::{ProjectService, ReleaseFailure};
+use pannier_wire::types::project::{ProjectRelease, ProjectService, ReleaseFailure};
 use pannier_wire::types::status::{CheckStatus, FailureCode};
 
 /// The number of log lines in an error.
@@ -34,6 +34,31 @@ pub async fn explain(client: &Client, failure: &ReleaseFailure) -> String {
         text = format!("{text}; its check says: {}", printable(output.trim()));
     }
     text + &lines
+}
+
+/// Explains a container of the release whose health check has failed. A deployment, as to sites, fails as a whole and names none.
+pub async fn unhealthy_container(client: &Client, failure: &ReleaseFailure, release: &ProjectRelease) -> Option<String> {
+    if failure.code != FailureCode::Deployment {
+        return None;
+    }
+    let version = *release.jobs.get(&failure.job_id)?;
+    let containers = client.job_allocations(&failure.job_id, false).await.ok()?;
+    let container = containers.iter().find(|container| container.job_version == version && has_failed_check(container))?;
+    let place = if container.site.is_empty() { format!("on node {}", container.node_name) } else { format!("at site {}", container.site) };
+    let cause = ReleaseFailure {
+        code: FailureCode::Unhealthy,
+        message: format!("The service {:?} is unhealthy {place}", container.task_group),
+        alloc_id: container.id.clone(),
+        ..ReleaseFailure::default()
+    };
+    Some(Box::pin(explain(client, &cause)).await)
+}
+
+/// The deployment's verdict is not enough: a node that goes back also rejects the containers that work.
+fn has_failed_check(container: &AllocationListStub) -> bool {
+    let was_healthy = container.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
+    let last_check = task(container).and_then(|task| task.events.iter().rfind(|event| event.r#type == event_kind::CHECK));
+    !was_healthy && last_check.is_some_and(|event| event.details.get("status").is_some_and(|status| status == "critical"))
 }
 
 /// The rollback may have stopped the container already. Its events then still have the result.
@@ -95,6 +120,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_container_is_at_fault_if_it_never_became_healthy_and_its_last_check_failed() {
+        for (is_healthy, results, expected) in [
+            (false, &["critical"][..], true),
+            (false, &["critical", "passing"][..], false),
+            (false, &[][..], false),
+            (true, &["passing", "critical"][..], false),
+        ] {
+            let events: Vec<_> = results.iter().map(|status| json!({"Type": event_kind::CHECK, "Details": {"status": status}})).collect();
+            let container =
+                json!({"TaskGroup": "till", "TaskStates": {"till": {"Events": events}}, "DeploymentStatus": {"Healthy": is_healthy}});
+            let container: AllocationListStub = serde_json::from_value(container).unwrap();
+            assert_eq!(has_failed_check(&container), expected, "{results:?}");
+        }
+    }
 
     #[test]
     fn a_job_needs_the_static_ports_that_it_does_not_share() {

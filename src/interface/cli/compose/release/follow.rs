@@ -17,7 +17,7 @@ use crate::output::note;
 use crate::style::printable;
 use crate::wait::retry;
 use pannier_wire::types::allocation::ControlAction;
-use pannier_wire::types::project::{ProjectService, ProjectStatus};
+use pannier_wire::types::project::{ProjectService, ProjectStatus, ReleaseFailure};
 use pannier_wire::types::status::{FailureCode, ReleaseCause, ReleaseStatus, ServiceAction};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -169,7 +169,7 @@ impl Follower<'_> {
             return Ok(Some(Ending::Reached));
         }
         let failure = match (standing, expired) {
-            (Standing::Failed(cause), _) => Some(Box::pin(failure::explain(&self.session.client, &cause)).await),
+            (Standing::Failed(cause), _) => Some(Box::pin(self.explain(&cause)).await),
             (Standing::Superseded, _) => bail!(self.successor()),
             (_, Some(timeout)) => {
                 let open = unready(self.status.services.iter().filter(|service| goal.awaits(service)));
@@ -180,6 +180,17 @@ impl Follower<'_> {
             _ => Box::pin(self.obstacle()).await?,
         };
         Ok(failure.map(Ending::Failed))
+    }
+
+    async fn explain(&self, cause: &ReleaseFailure) -> String {
+        let client = &self.session.client;
+        let text = Box::pin(failure::explain(client, cause)).await;
+        if let Some(release) = self.release.record()
+            && let Some(details) = Box::pin(failure::unhealthy_container(client, cause, release)).await
+        {
+            return format!("{text}\n\n{details}");
+        }
+        text
     }
 
     /// Waits a moment for a change of the project.
