@@ -40,16 +40,8 @@ fn from_body(call: &Call) -> Result<ReleaseRequest, ApiError> {
     if is_yaml || !text.trim_start().starts_with('{') {
         return Ok(ReleaseRequest { compose: Some(text), ..ReleaseRequest::default() });
     }
-    from_json(call.budget.parse(text.as_bytes())?)
-}
-
-fn from_json(mut value: Value) -> Result<ReleaseRequest, ApiError> {
-    // The jobs are most of the body, and the reader would copy them.
-    let jobs = take_jobs(&mut value);
-    let (mut request, unread) = reading::read_with_unread::<ReleaseRequest>(&value).map_err(undecodable)?;
-    for (converted, job) in request.converted.iter_mut().flat_map(|project| &mut project.jobs).zip(jobs) {
-        converted.job = job;
-    }
+    let value: Value = call.budget.parse(text.as_bytes())?;
+    let (request, unread) = reading::read_with_unread(&value).map_err(undecodable)?;
     // A newer client also sends the fields that it does not use.
     let unset = [Value::Null, json!(false), json!(""), json!([]), json!({})];
     match unread.iter().find(|(_, value)| !unset.contains(value)) {
@@ -58,34 +50,6 @@ fn from_json(mut value: Value) -> Result<ReleaseRequest, ApiError> {
     }
 }
 
-/// Returns a value for each item of `Converted.Jobs`, and leaves null in its place.
-fn take_jobs(request: &mut Value) -> Vec<Value> {
-    let Some(Value::Array(items)) = field(request, "Converted").and_then(|project| field(project, "Jobs")) else { return Vec::new() };
-    items.iter_mut().map(|item| field(item, "Job").map_or(Value::Null, Value::take)).collect()
-}
-
-/// Finds a field as [`reading`] does: its name has any letter case, and the last spelling counts.
-fn field<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Value> {
-    let (_, value) = object.as_object_mut()?.iter_mut().rfind(|(key, _)| key.eq_ignore_ascii_case(name))?;
-    Some(value)
-}
-
 fn undecodable(problem: impl std::fmt::Display) -> ApiError {
     ApiError::bad_request(format!("failed to decode the request body: {problem}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_job_returns_to_its_item_in_any_spelling() {
-        let items = json!([{"Job": {"ID": "a"}}, {"CheckIndex": 1}, {"Job": {"ID": "replaced"}, "job": {"ID": "b"}}]);
-        let mut body = json!({"Converted": {"Jobs": [{"Job": {"ID": "replaced"}}]}, "converted": {"JOBS": items}});
-        let expected = [json!({"ID": "a"}), Value::Null, json!({"ID": "b"})];
-        let project = from_json(body.clone()).unwrap().converted.unwrap();
-        let jobs: Vec<Value> = project.jobs.into_iter().map(|converted| converted.job).collect();
-        assert_eq!(jobs, expected);
-        assert_eq!(take_jobs(&mut body), expected);
-    }
 }
