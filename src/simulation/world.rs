@@ -133,6 +133,11 @@ impl Episode {
         if self.act == Act::Fault(Fault::Death) { self.from + Duration::from_secs(30) } else { self.until }
     }
 
+    /// The machine that a restart names, if it is not for all.
+    pub fn restarted_machine(&self) -> Option<usize> {
+        (self.act == Act::Job(JobAct::Restart) && self.choice % 6 == 3).then_some(self.machine)
+    }
+
     pub fn fault_of(&self, machine: usize) -> Option<Fault> {
         let Act::Fault(fault) = self.act else { return None };
         (self.machine == machine || matches!(fault, Fault::Blackout | Fault::LossyNetwork)).then_some(fault)

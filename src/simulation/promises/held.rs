@@ -48,7 +48,8 @@ pub fn check_stop(world: &World, task: &Task) -> Option<Violation> {
     }
     let is_restart = allocation.is_some_and(|own| !own.is_server_terminal());
     let is_forbidden = if is_restart {
-        world.now > hold.from + ORDER_TIME && task.started_at < hold.from - hold.from.min(ORDER_TIME)
+        let is_named = world.episodes.iter().any(|episode| episode.app == task.app && episode.restarted_machine() == Some(task.machine));
+        !is_named && world.now > hold.from + ORDER_TIME && task.started_at < hold.from - hold.from.min(ORDER_TIME)
     } else {
         is_held_against(world, task, release_of(world.job(task.app)?))
     };

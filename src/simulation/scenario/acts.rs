@@ -23,7 +23,7 @@ pub enum JobAct {
     Revert,
     Scale,
     Stop,
-    /// Restarts all instances, in place or by replacing them, or cancels that.
+    /// Restarts all instances, in place or by replacing them, or those of the step's machine, or cancels that.
     Restart,
     ChangeSecret,
     /// The owner corrects it at the end of the step.

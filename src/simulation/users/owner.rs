@@ -11,7 +11,7 @@ use crate::promises::{Breach, Violation};
 use crate::scenario::job_file::{JobFile, release_of, secret_path};
 use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, Pilot, job_key};
 use crate::tasks::MISTYPED;
-use crate::world::{Episode, Release, World};
+use crate::world::{Episode, Release, World, node_id};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::fleet::StageState;
 use pannier_model::restart::{Restart, RestartOptions, Wait};
@@ -110,7 +110,7 @@ impl Owner {
             JobAct::Revert => self.revert().await,
             JobAct::Scale => self.scale(1 + choice as u32 % 5).await,
             JobAct::Stop => self.stop().await,
-            JobAct::Restart => self.restart(choice).await,
+            JobAct::Restart => self.restart(episode).await,
             JobAct::ChangeSecret => self.set_secret("valid").await,
             JobAct::MistypeSecret => self.set_secret(MISTYPED).await,
             JobAct::Dispatch => self.dispatch(1 + choice % 4).await,
@@ -252,10 +252,11 @@ impl Owner {
     }
 
     /// The cluster refuses this if nothing runs, or if there is nothing to cancel.
-    async fn restart(&mut self, choice: usize) {
-        let action = match choice % 6 {
+    async fn restart(&mut self, episode: Episode) {
+        let nodes = Vec::from_iter(episode.restarted_machine().map(node_id));
+        let action = match episode.choice % 6 {
             5 => RestartAction::Cancel,
-            kind => RestartAction::Start(RestartOptions { reschedules: kind == 4, ..RestartOptions::default() }),
+            kind => RestartAction::Start(RestartOptions { reschedules: kind == 4, nodes, ..RestartOptions::default() }),
         };
         if let Err(Refusal(reason)) = self.send(Handler::write(RestartJob { key: job_key(self.app), action }, drop)).await {
             self.world().tell(format_args!("  app-{} does not restart: {reason}", self.app));
