@@ -119,11 +119,12 @@ impl Draft<'_> {
         let written = merge.files.jobs.iter().find(|submitted| *submitted.job.key.id == *id);
         let new = written.map(|submitted| &submitted.job);
         let old = self.deployed.running_job(id);
+        // A superseded step keeps its marks and its shared volumes after `down` too, because any difference repeats it.
+        let superseding =
+            |group: &TaskGroup| self.deployed.job(id).map(|current| &*current.job).filter(|job| job.is_superseded(&group.name));
         let mut groups = Vec::new();
         for group in new.into_iter().flat_map(|job| &job.groups) {
-            // A superseded step keeps its marks after `down` too, because any difference repeats it.
-            let superseding = self.deployed.job(id).map(|current| &*current.job).filter(|job| job.is_superseded(&group.name));
-            groups.extend(merge.group(group, old.or(superseding).and_then(|old| old.group(&group.name))));
+            groups.extend(merge.group(group, old.or(superseding(group)).and_then(|old| old.group(&group.name))));
         }
         let is_missing = |former: &&TaskGroup| merge.kept.contains(&former.name) && new.is_none_or(|new| new.group(&former.name).is_none());
         let written_count = groups.len();
@@ -147,7 +148,8 @@ impl Draft<'_> {
         let is_whole = applied == groups.len() && new.is_some_and(|new| new.groups.len() == applied) && !merge.files.only_creates;
         let settings = if applied > 0 { new } else { old };
         let mut job = Job { groups: groups.into(), ..settings?.clone() };
-        edit::share_volumes(&mut job, old);
+        let former = old.or_else(|| job.groups.iter().find_map(superseding));
+        edit::share_volumes(&mut job, former);
         if let Some(old) = old {
             edit::keep_pause(&mut job, old);
         }

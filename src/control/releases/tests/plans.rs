@@ -1,9 +1,13 @@
 //! What a submission changes, and what is refused.
 
+use std::sync::Arc;
+
 use super::*;
 use crate::{ContainerState, Note, Plan, Refusal, Submission};
+use pannier_model::in_place::runs_alike;
 use pannier_model::project::{value_item, values_path};
 use pannier_model::project_release::ServiceChange::{self, Removed, Replaced, Scaled};
+use pannier_model::release::Release;
 use pannier_model::variable::Items;
 use pannier_model::workflow::Dependency;
 use pannier_model::{Network, Port};
@@ -191,4 +195,43 @@ fn a_finished_step_runs_again_at_an_explicit_up_if_it_has_a_bind() {
         assert_eq!(plan.notes == [Note::StepFinished("migrate".into())], !has_bind);
         assert_eq!(changes(&world.plan(up(Files { keeps_stopped: true, ..files }))), []);
     }
+}
+
+fn migrated_shop() -> Files {
+    let step = TaskGroup { run_once: true, ..service("migrate:1") };
+    files_of([service("db:1"), with_volume(step, "shop_files")])
+}
+
+/// A stopped project whose migration is superseded. Its volume is shared, although it has only one writer.
+fn down_with_superseded_step() -> World {
+    let mut files = migrated_shop();
+    files.jobs[0].job.groups[1].volumes.get_mut("data").unwrap().access_mode = "single-node-multi-writer".into();
+    let mut world = World::empty();
+    world.register(files);
+    let known = &mut world.deployed.jobs[0];
+    let release = Release { superseded_steps: ["migrate".into()].into(), ..Release::default() };
+    known.job = Arc::new(Job { stop: true, release: Some(Arc::new(release)), ..Job::clone(&known.job) });
+    world
+}
+
+/// Whether the files change the superseded migration, which makes the state run it.
+fn repeats_superseded_step(world: &World, files: Files) -> bool {
+    let stopped = &world.deployed.jobs[0].job;
+    let plan = world.plan(up(files));
+    let job = &plan.jobs[0];
+    !runs_alike(stopped, stopped.group("migrate").unwrap(), job, job.group("migrate").unwrap())
+}
+
+#[test]
+fn after_down_a_superseded_step_keeps_its_formerly_shared_volume() {
+    assert!(!repeats_superseded_step(&down_with_superseded_step(), migrated_shop()));
+}
+
+#[test]
+fn a_source_repeats_a_superseded_step_whose_data_was_restored_after_down() {
+    let of_source = || Files { keeps_failed: true, ..migrated_shop() };
+    let mut world = down_with_superseded_step();
+    assert!(!repeats_superseded_step(&world, of_source()));
+    world.deployed.jobs[0].undone_steps.insert("migrate".into());
+    assert!(repeats_superseded_step(&world, of_source()));
 }
