@@ -60,7 +60,11 @@ impl UiArgs {
         let address = session.client.address();
         let mut url = format!("{}{path}", address.to_string().trim_end_matches('/'));
         if self.one_time {
-            anyhow::ensure!(session.client.has_token(), "-one-time needs a token: set NOMAD_TOKEN, or pass -token");
+            anyhow::ensure!(
+                session.client.has_token(),
+                "-one-time needs a token: set NOMAD_TOKEN, or pass -token. On a server, \
+                 `sudo pannier acl token create -name browser -type management` makes one, which also works in the login form"
+            );
             url = format!("{url}?ott={}", session.client.create_one_time_token().await?.one_time_token.one_time_secret_id);
         }
         self.open(&url)?;
