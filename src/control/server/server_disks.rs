@@ -51,7 +51,7 @@ impl Server {
         let Some(directory) = self.disks.directory.get() else { return Ok(NodeUsage::default()) };
         let usage = pannier_files::space::usage(directory).map_err(|error| RpcError::Failed(error.to_string()))?;
         Ok(NodeUsage {
-            disk: Utilization { used: usage.used_bytes, total: usage.total_bytes },
+            disk: Utilization { used: usage.used_bytes, total: usage.used_bytes.saturating_add(usage.available_bytes) },
             inodes: Utilization { used: usage.used_inodes, total: usage.total_inodes },
             ..NodeUsage::default()
         })

@@ -26,10 +26,12 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
-/// What a file system has used. The total of the bytes leaves out the free ones that are reserved for root, as `df` does.
+/// What a file system has used.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     pub used_bytes: u64,
+    /// The free bytes without those that are reserved for root.
+    pub available_bytes: u64,
     pub total_bytes: u64,
     pub used_inodes: u64,
     /// 0 if there is no limit.
@@ -42,7 +44,8 @@ pub fn usage(path: &Path) -> io::Result<Usage> {
     let used_blocks = disk.f_blocks.saturating_sub(disk.f_bfree);
     Ok(Usage {
         used_bytes: used_blocks.saturating_mul(disk.f_frsize),
-        total_bytes: used_blocks.saturating_add(disk.f_bavail).saturating_mul(disk.f_frsize),
+        available_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
         used_inodes: disk.f_files.saturating_sub(disk.f_ffree),
         total_inodes: disk.f_files,
     })

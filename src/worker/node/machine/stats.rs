@@ -5,8 +5,6 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
-
 use super::fingerprint::memory::MemoryInfo;
 use pannier_util::clock::Timestamp;
 
@@ -49,18 +47,18 @@ impl CpuTime {
 
 /// Reads `/proc` and the file system of `alloc_root`. Blocks for microseconds.
 pub fn read(alloc_root: &Path, now: Timestamp) -> io::Result<HostStats> {
-    let disk = statvfs(alloc_root)?;
+    let disk = pannier_files::space::usage(alloc_root)?;
     let arcstats = fs::read_to_string("/proc/spl/kstat/zfs/arcstats").unwrap_or_default();
     Ok(HostStats {
         at: now,
         uptime: parse_uptime(&fs::read_to_string("/proc/uptime")?),
         cpu: parse_cpu(&fs::read_to_string("/proc/stat")?),
         memory: MemoryInfo::parse(&fs::read_to_string("/proc/meminfo")?).with_zfs_cache(&arcstats),
-        disk_total: disk.blocks() * disk.fragment_size(),
-        disk_used: disk.blocks().saturating_sub(disk.blocks_free()) * disk.fragment_size(),
-        disk_available: disk.blocks_available() * disk.fragment_size(),
-        inodes_total: disk.files(),
-        inodes_used: disk.files().saturating_sub(disk.files_free()),
+        disk_total: disk.total_bytes,
+        disk_used: disk.used_bytes,
+        disk_available: disk.available_bytes,
+        inodes_total: disk.total_inodes,
+        inodes_used: disk.used_inodes,
     })
 }
 
