@@ -164,7 +164,9 @@ impl Versions {
                 new.is_release_on_trial = predecessor.is_release_on_trial;
             } else {
                 is_release = predecessor.job_index < job_index && !terms.is_rollback;
-                new.is_release_on_trial = is_release;
+                // A value that has failed before is the more likely cause of a failure.
+                let retries_value = predecessor.given_up().any(|failed| failed.version.is_of_site());
+                new.is_release_on_trial = is_release && !retries_value;
                 new.begin_job_version(is_release);
             }
         }

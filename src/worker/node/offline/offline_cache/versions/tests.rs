@@ -129,13 +129,12 @@ fn a_deleted_or_denied_variable_is_erased() {
 }
 
 #[test]
-fn a_release_tries_a_value_that_was_given_up_and_can_go_back_once_it_stays() {
+fn a_release_tries_a_value_that_was_given_up_and_can_go_back() {
     let mut versions = shop();
     versions.start(TILL, 2, View::NEWEST);
     versions.judge(TILL, false);
     versions.add(SUCCESSOR, "till", 2);
     assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 2);
-    versions.of(SUCCESSOR).is_release_on_trial = false;
     versions.judge(SUCCESSOR, false);
     assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 1);
 }
