@@ -8,7 +8,7 @@ use crate::jobs::failures;
 use crate::style::printable;
 use pannier_client::{ApiRequest, Client, ClientError};
 use pannier_model::event_kind;
-use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::allocation::{AllocationListStub, TaskEvent};
 use pannier_wire::types::job_fields::JobFields;
 use pannier_wire::types::project::{ProjectRelease, ProjectService, ReleaseFailure};
 use pannier_wire::types::status::{CheckStatus, FailureCode};
@@ -57,8 +57,13 @@ pub async fn unhealthy_container(client: &Client, failure: &ReleaseFailure, rele
 /// The deployment's verdict is not enough: a node that goes back also rejects the containers that work.
 fn has_failed_check(container: &AllocationListStub) -> bool {
     let was_healthy = container.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
-    let last_check = task(container).and_then(|task| task.events.iter().rfind(|event| event.r#type == event_kind::CHECK));
-    !was_healthy && last_check.is_some_and(|event| event.details.get("status").is_some_and(|status| status == "critical"))
+    !was_healthy && last_check(container).is_some_and(|event| event.details.get("status").is_some_and(|status| status == "critical"))
+}
+
+/// The last change of a check that counts for the container's health.
+fn last_check(container: &AllocationListStub) -> Option<&TaskEvent> {
+    let counts = |event: &&TaskEvent| event.r#type == event_kind::CHECK && !event.details.contains_key(event_kind::IGNORED_DETAIL);
+    task(container)?.events.iter().rfind(counts)
 }
 
 /// The rollback may have stopped the container already. Its events then still have the result.
@@ -66,7 +71,7 @@ async fn check_output(client: &Client, row: &AllocationListStub) -> Option<Strin
     let checks = client.allocation_checks(&row.id).await.unwrap_or_default();
     match checks.into_values().find(|check| check.status == CheckStatus::Failure) {
         Some(check) => Some(check.output),
-        None => Some(task(row)?.events.iter().rfind(|event| event.r#type == event_kind::CHECK)?.display_message.clone()),
+        None => Some(last_check(row)?.display_message.clone()),
     }
 }
 
@@ -135,6 +140,13 @@ mod tests {
             let container: AllocationListStub = serde_json::from_value(container).unwrap();
             assert_eq!(has_failed_check(&container), expected, "{results:?}");
         }
+    }
+
+    #[test]
+    fn an_ignored_check_puts_no_container_at_fault() {
+        let event = json!({"Type": event_kind::CHECK, "Details": {"status": "critical", event_kind::IGNORED_DETAIL: "true"}});
+        let container = json!({"TaskGroup": "worker", "TaskStates": {"worker": {"Events": [event]}}});
+        assert!(!has_failed_check(&serde_json::from_value(container).unwrap()));
     }
 
     #[test]
