@@ -180,7 +180,7 @@ fn convert(call: &Call, state: &State, upgrade: &AgentUpgrade, now: Timestamp) -
         }
         _ if needs_promotion => format!("stage {:?} waits for `pannier operator upgrade -promote`", name_of(upgrade.started_stages)),
         _ if !observed_until.is_empty() => {
-            format!("observing until {observed_until}; `pannier operator upgrade -promote` ends the observation")
+            format!("observing until {observed_until}; `pannier operator upgrade -promote` ends this stage, and approves the next one")
         }
         _ => upgrade.state.name().replace('-', " "),
     };

@@ -79,7 +79,7 @@ pub struct UpgradeArgs {
     /// Show the upgrade that the servers carry out
     #[arg(long, conflicts_with_all = ["file", "stages", "skip_absent", "dry_run"])]
     status: bool,
-    /// Start the stage that waits for an approval or for nodes, or end an observation
+    /// Start the next stage, which waits for an approval, for nodes or for the end of an observation
     #[arg(long, conflicts_with_all = ["file", "stages", "skip_absent", "dry_run", "status"])]
     promote: bool,
     /// Pass over the windows, in this upgrade or in the pending one
