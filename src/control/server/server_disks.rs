@@ -19,7 +19,7 @@ use pannier_util::sync::lock;
 /// Only the leader asks this, of the other servers.
 pub(crate) const PATH: &str = "/v1/node/server-disk";
 
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
