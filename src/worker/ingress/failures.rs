@@ -157,13 +157,18 @@ impl FailureWindow {
         let is_down = position == 0 && failed(last) == last.requests && !self.may_be_repaired;
         let has_lasted = failures > 1 && first.age >= LASTING + if position == 0 { Duration::ZERO } else { last.age };
         let is_proven = last.age >= LASTING && successes.saturating_mul(failures) >= MISSING_FAILURES * (requests - successes);
-        // An outage begins and ends within an interval, so its first and last samples may have successes.
-        let mut inner_samples = self.samples.iter().take(first_position).skip(position + 1);
-        let is_outage = inner_samples.all(|sample| failed(sample) == sample.requests);
-        let recovery = if is_outage { FAILURE_INTERVAL } else { RECOVERY };
+        let recovery = if self.is_outage(position, first_position) { FAILURE_INTERVAL } else { RECOVERY };
         let has_recovered = is_proven || (last.age >= recovery && !is_down);
         let main = *last.causes.iter().filter(is_unusual).max_by_key(|failures| failures.count)?;
         (has_lasted && !has_recovered).then_some(FailingRoute { requests, failures, main })
+    }
+
+    /// Whether all requests have failed for a while. An outage begins and ends within an interval, so the samples at these two positions
+    /// may have successes.
+    fn is_outage(&self, newest: usize, oldest: usize) -> bool {
+        let has_only_failures = |sample: &Sample| sample.causes.iter().map(|failures| failures.count).sum::<u64>() == sample.requests;
+        let mut inner_samples = self.samples.iter().take(oldest).skip(newest + 1);
+        inner_samples.all(has_only_failures) && self.samples.range(newest..=oldest).any(has_only_failures)
     }
 }
 
@@ -217,6 +222,7 @@ mod tests {
     #[test]
     fn failures_that_come_back_last_for_a_minute() {
         assert_eq!(verdicts(Unreachable, 2, 2, "xxxoxo............"), "--!-!!!!!!!!!!!!--");
+        assert_eq!(verdicts(Unreachable, 2, 2, "m.m............"), "--!!!!!!!!!!!!-");
     }
 
     #[test]
