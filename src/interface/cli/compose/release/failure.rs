@@ -8,10 +8,11 @@ use crate::jobs::failures;
 use crate::style::printable;
 use pannier_client::{ApiRequest, Client, ClientError};
 use pannier_model::event_kind;
-use pannier_wire::types::allocation::{AllocationListStub, TaskEvent};
+use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job_fields::JobFields;
 use pannier_wire::types::project::{ProjectRelease, ProjectService, ReleaseFailure};
 use pannier_wire::types::status::{CheckStatus, FailureCode};
+use pannier_wire::types::task::TaskEvent;
 
 /// The number of log lines in an error.
 const LAST_LINES: usize = 15;
