@@ -17,7 +17,7 @@ use pannier_isolation::plan::MountKind;
 use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind::DRIVER;
 use pannier_model::project::Defaults;
-use pannier_model::{AllocId, Task};
+use pannier_model::{AllocId, Task, TaskGroup};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{LaunchEvent, TaskContext, TaskHandle};
 use pannier_runtime::kept_root;
@@ -55,10 +55,10 @@ pub(super) async fn start(
         _ => Vec::new(),
     };
     let Assignment { allocation, job } = &request.assignment;
-    if job.group(&allocation.group).is_some_and(|group| job.runs_to_end(group)) {
-        if let Err(error) = begin_result(request).await {
+    if let Some(group) = job.group(&allocation.group).filter(|group| job.runs_to_end(group)) {
+        if let Err(error) = begin_result(request, group).await {
             discard(&plan);
-            return Err(LaunchFailure::transient(FailureKind::Setup, format!("cannot record where the task's output begins: {error}")));
+            return Err(LaunchFailure::transient(FailureKind::Setup, format!("cannot prepare the task's result: {error}")));
         }
         plan.results = Some(request.dirs.root().to_owned());
     }
@@ -70,10 +70,19 @@ pub(super) async fn start(
     Ok(Some(handle))
 }
 
-async fn begin_result(request: &LaunchRequest) -> io::Result<()> {
-    let allocation = request.dirs.root().to_owned();
+/// This does not depend on `ran_before`: a power cut can come before the journal has a start.
+async fn begin_result(request: &LaunchRequest, group: &TaskGroup) -> io::Result<()> {
+    let dirs = request.dirs.clone();
     let task = request.task.clone();
-    blocking::run(move || results::begin(&allocation, &task)).await.flatten()
+    let discards_files = results::starts_without_files(&request.assignment.job, group);
+    let begin = move || {
+        // The files go first, because they may have filled the allocation's quota.
+        if discards_files {
+            results::discard_files(&dirs)?;
+        }
+        results::begin(dirs.root(), &task)
+    };
+    blocking::run(begin).await.flatten()
 }
 
 /// Removes the run directory of a plan that is not launched.

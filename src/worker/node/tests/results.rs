@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use super::garbage::{batch_job, removed, result_names};
+use super::offline::until;
 use super::*;
+use pannier_model::run::RunSpec;
 use pannier_model::run_result::{COPY_BUDGET, MAX_STREAM_BYTES, NodeResult, ResultPart, ResultParts, ResultRequest, WantedResult};
 
 const STDOUT: &str = "alloc/logs/task.stdout.0";
@@ -59,6 +61,64 @@ async fn a_result_is_the_same_after_its_removal_and_a_restart() {
     let node = machine.boot().await;
     assert_eq!(read(&node, &run, true).await, whole);
     node.shutdown(false).await;
+}
+
+fn image_run() -> Job {
+    Job { run: Some(Arc::new(RunSpec::default())), ..batch_job("run-1-00000000000a") }
+}
+
+#[tokio::test]
+async fn the_run_of_an_image_loses_its_files_only_when_it_starts_again() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    let run = testing::assignment_of(image_run());
+    machine.servers.assign(std::slice::from_ref(&run));
+    machine.reported(&run, AllocClientStatus::Running).await;
+    let files = directory(&node, &run).join("alloc/data");
+    let outside = tempfile::tempdir().unwrap();
+    std::fs::write(outside.path().join("file"), "x").unwrap();
+    std::os::unix::fs::symlink(outside.path(), files.join("link")).unwrap();
+    std::fs::write(files.join("first"), "x").unwrap();
+
+    node.crash().await;
+    let node = machine.boot().await;
+    assert!(files.join("first").exists(), "an adopted task keeps its files");
+
+    node.crash().await;
+    machine.reboot();
+    let node = machine.boot().await;
+    let task = machine.runtime.running("task").await;
+    assert_eq!(std::fs::read_dir(&files).unwrap().count(), 0);
+    assert_eq!(files.metadata().unwrap().mode() & 0o777, 0o777);
+    assert!(outside.path().join("file").exists());
+    std::fs::write(files.join("second"), "x").unwrap();
+    task.exit(0);
+    machine.reported(&run, AllocClientStatus::Complete).await;
+
+    node.crash().await;
+    machine.reboot();
+    let node = machine.boot().await;
+    assert_eq!(result_names(&node, &run).await, Some(vec!["second".to_owned()]));
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn a_job_file_keeps_its_files_when_a_task_starts_again() {
+    let mut with_second_task = image_run();
+    with_second_task.groups[0].tasks.push(testing::task("other"));
+    for job in [batch_job("run"), with_second_task] {
+        let machine = Machine::new();
+        let node = machine.boot().await;
+        let run = testing::assignment_of(job);
+        machine.servers.assign(std::slice::from_ref(&run));
+        machine.servers.update(run.allocation.id, |update| update.task_states["task"].state == TaskRunState::Running).await;
+        let checkpoint = directory(&node, &run).join("alloc/data/checkpoint");
+        std::fs::write(&checkpoint, "x").unwrap();
+        node.restart_task(run.allocation.id, Some("task".to_owned()), false).await.unwrap();
+        until(|| machine.runtime.launched().iter().filter(|name| *name == "task").count() == 2).await;
+        assert!(checkpoint.exists());
+        node.shutdown(false).await;
+    }
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ mod offers;
 mod reading;
 mod sizes;
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,9 +38,10 @@ use crate::output::retention;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
 use crate::storage::disk_watch;
+use pannier_files::removal::remove_tree;
 use pannier_model::log_settings::is_archived;
 use pannier_model::run_result::NodeResult;
-use pannier_model::{AllocId, Text};
+use pannier_model::{AllocId, Job, TaskGroup, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::results::{FILES as RESULT_DIR, LOGS, Written};
 use pannier_runtime::run_output::TaskLogs;
@@ -64,6 +65,26 @@ const REMOVED_LOGS: &str = ".removed-logs";
 pub fn begin(allocation: &Path, task: &str) -> io::Result<()> {
     Sizes::discard(allocation).or_log();
     TaskLogs::list(allocation, task)?.mark_start()
+}
+
+/// Whether each start begins with an empty result directory, as it does for the run of an image. The tasks of other jobs may keep
+/// checkpoints there, or files for each other.
+pub(crate) fn starts_without_files(job: &Job, group: &TaskGroup) -> bool {
+    // A job file can replace the job of a run, and add other sources of files.
+    let has_one_writer = matches!(&group.tasks[..], [task] if task.templates.is_empty() && task.artifacts.is_empty());
+    job.is_image_run() && has_one_writer && !group.ephemeral_disk.sticky
+}
+
+/// Deletes the result files of earlier starts. No task of the allocation may be running. Blocks.
+pub(crate) fn discard_files(dirs: &AllocDir) -> io::Result<()> {
+    let Some(directory) = files::open_in(dirs.root())? else { return Ok(()) };
+    if !files::has_entries(&directory)? {
+        return Ok(());
+    }
+    remove_tree(dirs.root().join(RESULT_DIR))?;
+    dirs.create()?;
+    // The end of a run syncs no empty directory, so a power cut could bring the old one back.
+    File::open(dirs.shared())?.sync_all()
 }
 
 /// Writes the logs and result files of a run to the disk. When the run `is_over`, this also records their sizes. Blocks.
