@@ -159,6 +159,8 @@ fn a_run_that_was_retried_with_success_is_no_problem() {
     let status = agent.cli_ok(&["status"]);
     assert!(status.contains("exit code 1") && status.contains("pannier batch retry"), "{status}");
     assert!(!status.contains("-force-reschedule"), "{status}");
+    let (_, alerts) = agent.try_request("GET", "/ui/alerts", "").unwrap();
+    assert!(alerts.contains(&format!("href=\"/ui/batches/{id}@default\"")), "{alerts}");
     agent.cli_ok(&["var", "put", "-force", "sweep", "code=0"]);
     agent.cli_ok(&["batch", "retry", &id]);
     assert_eq!(await_end(&agent, &id)["Status"], "succeeded");

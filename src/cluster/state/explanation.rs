@@ -134,7 +134,11 @@ fn explain(state: &State, job: &Job, problem: &JobProblem, has_steps: bool, now:
             None if has_steps && example.is_none() => format!("did not succeed: {cause}"),
             None if has_steps => format!("failed: {cause}"),
             None => {
-                commands.push(format!("pannier job eval{namespace} -force-reschedule {}", quoted(&key.id)));
+                if job.is_image_run() {
+                    commands.push(job_command("result", key));
+                } else {
+                    commands.push(format!("pannier job eval{namespace} -force-reschedule {}", quoted(&key.id)));
+                }
                 format!("failed, will not be tried again: {cause}")
             }
         },

@@ -11,6 +11,7 @@ use pannier_model::newest_runs::{EndedRun, NewestRuns};
 use pannier_model::run::IMAGE_RUNS;
 use pannier_model::{Job, JobKey, JobStatus};
 use pannier_util::sync::lock;
+use pannier_wire::types::alert::Condition;
 use pannier_wire::types::status::ConditionStatus;
 
 /// A list is used for this many times as long as it took to compute. So it is current in a small cluster, and takes at most 2 % of a core
@@ -28,12 +29,27 @@ impl FailingJobs {
         let started = Instant::now();
         if cached.1.is_none_or(|until| until <= started) {
             let state = VisibleState::new(context.site.store.load(), Principal::Root);
-            let failing = without_earlier_runs(&state).filter(|job| is_failing(&state.job_condition(job).status));
-            *cached = (failing.map(|job| counted_as(job)).collect(), Some(started + started.elapsed() * LIFETIME_FACTOR));
+            *cached = (failing_jobs(&state), Some(started + started.elapsed() * LIFETIME_FACTOR));
         }
         let is_shown = |key: &&JobKey| context.shows(&key.namespace) && context.state.allows(Capability::ListJobs, Resource::Job(key));
         cached.0.iter().filter(is_shown).count()
     }
+}
+
+fn failing_jobs(state: &VisibleState) -> BTreeSet<JobKey> {
+    let failing = without_earlier_runs(state).filter(|job| is_failing(&state.job_condition(job).status));
+    let mut keys: BTreeSet<JobKey> = failing.map(|job| counted_as(job)).collect();
+    // Listing the conditions is costly in a large cluster.
+    if state.batches().next().is_some() || state.jobs().any(|job| job.is_image_run()) {
+        keys.extend(with_failed_runs(&state.conditions()));
+    }
+    keys
+}
+
+/// The jobs that have a failed batch, and `run-*` if a run of an image has failed.
+pub fn with_failed_runs(conditions: &[Condition]) -> BTreeSet<JobKey> {
+    let of_runs = conditions.iter().filter(|condition| condition.stands_for_runs());
+    of_runs.map(|condition| JobKey::new(condition.namespace.as_str(), condition.job_id.as_str())).collect()
 }
 
 /// A run counts as the job that launched it.
@@ -41,15 +57,18 @@ pub fn counted_as(job: &Job) -> JobKey {
     launcher(job).unwrap_or_else(|| job.key.clone())
 }
 
-/// The parent of a run, or the job that stands for the batches of images.
+/// The parent of a run, or the job that stands for the runs of images.
 fn launcher(job: &Job) -> Option<JobKey> {
-    job.parent().or_else(|| job.batch_item().map(|_| JobKey::new(job.key.namespace.clone(), IMAGE_RUNS)))
+    job.parent().or_else(|| job.is_image_run().then(|| JobKey::new(job.key.namespace.clone(), IMAGE_RUNS)))
 }
 
-/// All jobs and runs. Of the runs of a job that have ended, only the newest ones count.
+/// All jobs and runs. Of the runs of a job that have ended, only the newest ones count. The ended runs of batches and of
+/// images are left to [`with_failed_runs`].
 pub fn without_earlier_runs(state: &VisibleState) -> impl Iterator<Item = &Arc<Job>> {
     let newest = NewestRuns::among(state.jobs().filter(|job| !job.stop).filter_map(|job| ended_run(state, job)));
-    state.jobs().filter(move |job| ended_run(state, job).is_none_or(|run| newest.contains(&run)))
+    state.jobs().filter(move |job| {
+        ended_run(state, job).is_none_or(|run| !job.is_image_run() && run.batch_index.is_none() && newest.contains(&run))
+    })
 }
 
 fn ended_run(state: &VisibleState, job: &Job) -> Option<EndedRun<JobKey>> {

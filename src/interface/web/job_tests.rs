@@ -134,6 +134,8 @@ async fn the_list_of_jobs_finds_a_batch_and_offers_to_cancel_it() {
     state.add_to_sweep("batch-1", 0..3, None, Timestamp::now());
     let page = open(&state, "/ui/jobs?q=batch-1").await;
     assert_says(&page, &["Batches", "batch-1 sweep 3 0 0 0 0"]);
+    let all = open(&state, "/ui/jobs").await;
+    assert!(all.find("/ui/batches/batch-1@default").unwrap() < all.find("<tr id=\"sweep/0@default\"").unwrap(), "{all}");
     assert!(page.contains("/ui/do/cancel-batch") && !page.contains("/ui/do/retry-batch"), "{page}");
 }
 
@@ -168,6 +170,28 @@ async fn jobs_are_scheduled_and_completed() {
         state.report(id, status, at);
         let page = text(&open(&state, "/ui/").await);
         assert_eq!(page.contains("failing"), status == AllocClientStatus::Failed, "{page}");
+    }
+}
+
+#[tokio::test]
+async fn the_runs_of_images_count_as_failing_only_while_they_have_a_condition() {
+    let mut state = State::default();
+    let at = Timestamp::now();
+    state.add_node(1, at);
+    for (number, status) in [(1_u128, AllocClientStatus::Failed), (2, AllocClientStatus::Failed), (3, AllocClientStatus::Complete)] {
+        let mut run = Job { run: Some(Arc::default()), ..fixtures::job(&format!("run-{number}-00000000000a"), JobType::Batch, 1) };
+        run.groups[0].reschedule.attempts = 0;
+        let run = state.register(run, at);
+        state.execute(fixtures::placing(&run, NodeId(1), 0, 1, number * 100));
+        let id = state.allocations_of_job(&run.key).next().unwrap().id;
+        state.report(id, status, at);
+        let page = open(&state, "/ui/").await;
+        if status == AllocClientStatus::Failed {
+            assert_says(&page, &["Job run-* has a failed run", "Jobs 1 failing", "of 1 healthy 1 failing"]);
+        } else {
+            assert_says(&page, &["No problems"]);
+            assert!(!text(&page).contains("failing"), "{page}");
+        }
     }
 }
 

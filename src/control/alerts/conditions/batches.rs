@@ -4,37 +4,54 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::Conditions;
-use super::jobs::about_job;
+use super::jobs::{EVENT_SHOWN, about_job};
 use pannier_model::JobKey;
 use pannier_model::batch::Batch;
-use pannier_model::condition::{Condition, ConditionKind, Importance};
+use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::run::{RunCause, RunFailure};
 use pannier_state::State;
 use pannier_state::explanation::{job_command, namespace_flag};
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 
-pub(super) fn add(found: &mut Conditions, state: &State) {
+pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
     let mut by_parent: BTreeMap<&JobKey, Vec<&Batch>> = BTreeMap::new();
-    for batch in state.batches().filter(|batch| !batch.is_cancelled) {
+    for batch in state.batches().filter(|batch| is_relevant(state, batch)) {
         by_parent.entry(&batch.parent).or_default().push(batch);
     }
-    for (key, mut batches) in by_parent {
-        let parent = state.job(key).filter(|parent| !parent.stop);
-        // Batches of an earlier job with the same name do not count.
-        batches.retain(|batch| batch.is_of_images || parent.is_some_and(|parent| batch.create_index >= parent.create_index));
-        if let Some(condition) = condition_of(&batches) {
+    for batches in by_parent.values() {
+        if let Some(condition) = newest_failing(batches, now).and_then(condition_of) {
             found.add(condition);
         }
     }
 }
 
-/// Describes the newest failing batch of one job.
-fn condition_of(batches: &[&Batch]) -> Option<Condition> {
+/// The batch that a condition describes, if that was listed for the same state and time.
+pub fn described_batch<'a>(state: &'a State, condition: &Condition, now: Timestamp) -> Option<&'a Batch> {
+    let Subject::Job(parent) = &condition.subject else { return None };
+    if !is_about_batch(condition) {
+        return None;
+    }
+    let batches: Vec<&Batch> =
+        state.batches().map(|batch| &**batch).filter(|batch| batch.parent == *parent && is_relevant(state, batch)).collect();
+    newest_failing(&batches, now)
+}
+
+/// Cancelled batches do not count, nor do those of a stopped job, or of an earlier job with the same name.
+fn is_relevant(state: &State, batch: &Batch) -> bool {
+    let has_parent = || state.job(&batch.parent).is_some_and(|parent| !parent.stop && batch.create_index >= parent.create_index);
+    !batch.is_cancelled && (batch.is_of_images || has_parent())
+}
+
+/// `batches` have the same parent.
+fn newest_failing<'a>(batches: &[&'a Batch], now: Timestamp) -> Option<&'a Batch> {
     let successful = batches.iter().filter(|batch| batch.counts.succeeded == batch.counts.total());
     let last_success = successful.map(|batch| batch.submitted_at).max();
-    let failing = batches.iter().filter(|batch| is_failing(batch, last_success));
-    let batch = failing.max_by_key(|batch| (batch.counts.failed > 0, batch.create_index))?;
+    let failing = batches.iter().copied().filter(|batch| is_failing(batch, last_success, now));
+    failing.max_by_key(|batch| (batch.counts.failed > 0, batch.create_index))
+}
+
+fn condition_of(batch: &Batch) -> Option<Condition> {
     let failure = batch.last_failure.as_ref()?;
     let namespace = &batch.parent.namespace;
     let command = |verb: &str| format!("pannier batch {verb}{} {}", namespace_flag(namespace), quoted(&batch.id));
@@ -45,10 +62,12 @@ fn condition_of(batches: &[&Batch]) -> Option<Condition> {
 }
 
 /// `last_success` is when the newest successful batch of the same job was submitted. Such a batch is a retry by hand.
-fn is_failing(batch: &Batch, last_success: Option<Timestamp>) -> bool {
+fn is_failing(batch: &Batch, last_success: Option<Timestamp>, now: Timestamp) -> bool {
     match batch.finished_at {
         // A retry resets the count of failures, but has not succeeded yet.
         None => batch.last_failure.is_some(),
+        // Batches of images share no job, so the success of one says nothing about another.
+        Some(end) if batch.is_of_images => batch.counts.failed > 0 && now.waited_since(end) < EVENT_SHOWN,
         Some(end) => batch.counts.failed > 0 && last_success.is_none_or(|submitted| submitted <= end),
     }
 }
@@ -61,7 +80,8 @@ fn cause(batch: &Batch, last: &RunFailure) -> String {
         return format!("the failed runs of {} were retried; {others}", batch.id);
     };
     let failed = format!("{} of {} runs of {} failed", counts.failed, counts.total(), batch.id);
-    format!("{failed} ({causes}), {others}. The last failure: {}", last.message)
+    let dismissal = if batch.has_ended() { " The batch has ended, so `batch cancel` only dismisses this alert." } else { "" };
+    format!("{failed} ({causes}), {others}.{dismissal} The last failure: {}", last.message)
 }
 
 /// The most frequent cause comes first. `None` without failures.
@@ -99,6 +119,24 @@ pub(super) fn was_cancelled(state: &State, parent: &JobKey) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use pannier_model::run::RunCounts;
+
+    #[test]
+    fn a_failed_batch_of_images_is_listed_for_an_hour_although_another_succeeds() {
+        let mut state = State::default();
+        state.add_to_sweep("batch-1", 0..1, None, Timestamp(0));
+        let ended = |counts: RunCounts, at: Timestamp| Batch {
+            is_of_images: true,
+            submitted_at: at,
+            finished_at: Some(at),
+            counts,
+            ..Batch::clone(state.batches().next().unwrap())
+        };
+        let failed = ended(RunCounts { failed: 1, ..RunCounts::default() }, Timestamp(1));
+        let successful = ended(RunCounts { succeeded: 1, ..RunCounts::default() }, Timestamp(2));
+        assert_eq!(newest_failing(&[&failed, &successful], Timestamp(3)), Some(&failed));
+        assert_eq!(newest_failing(&[&failed, &successful], Timestamp(3) + EVENT_SHOWN), None);
+    }
 
     #[test]
     fn every_cause_is_listed_and_the_most_frequent_comes_first() {

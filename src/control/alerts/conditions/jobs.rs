@@ -18,7 +18,7 @@ use pannier_state::explanation::job_command;
 use pannier_state::problem_order::needed_groups;
 use pannier_util::clock::Timestamp;
 
-/// How long a rollback or a late run is listed. Neither leaves anything to repair.
+/// How long a rollback, a late run or a failed batch of images is listed. None of them needs a repair that would end it.
 pub(super) const EVENT_SHOWN: Duration = Duration::from_secs(3600);
 
 /// How long the loss of an image's `VOLUME` or of a sticky disk is listed.
@@ -320,9 +320,8 @@ fn missed_run(state: &State, job: &Job, settled: Timestamp, now: Timestamp) -> O
 }
 
 pub(super) fn end_note(state: &State, key: &JobKey, condition: &Condition, now: Timestamp) -> Option<&'static str> {
-    let is_batch_cancelled = batches::is_about_batch(condition) && batches::was_cancelled(state, key);
-    if *key.id == *IMAGE_RUNS && is_batch_cancelled {
-        return Some("the batch was cancelled");
+    if *key.id == *IMAGE_RUNS && batches::is_about_batch(condition) {
+        return Some("the batch ended an hour ago, or it was retried successfully, cancelled or deleted");
     }
     if *key.id == *IMAGE_RUNS {
         return Some("the newest runs do not have this problem, or were removed");
@@ -334,7 +333,7 @@ pub(super) fn end_note(state: &State, key: &JobKey, condition: &Condition, now: 
     if condition.kind == ConditionKind::VolumeUnavailable {
         return Some("it is no longer listed, but the data has not come back");
     }
-    if is_batch_cancelled {
+    if batches::is_about_batch(condition) && batches::was_cancelled(state, key) {
         return Some("the batch was cancelled");
     }
     let is_undecided = match condition.key().1 {

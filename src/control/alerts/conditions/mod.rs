@@ -34,6 +34,7 @@ use pannier_state::State;
 use pannier_state::problem_order::CauseOrder;
 use pannier_util::clock::Timestamp;
 
+pub use self::batches::described_batch;
 pub use self::jobs::is_critical;
 pub(crate) use self::volumes::restore_note;
 
@@ -78,7 +79,7 @@ impl Conditions {
         volume_copies::add(&mut found, state);
         waiting_boxes::add(&mut found, state);
         standbys::add(&mut found, state, now);
-        batches::add(&mut found, state);
+        batches::add(&mut found, state, now);
         start_failures::add(&mut found, state, now);
         jobs::add(&mut found, state, &displaced, now);
         projects::add(&mut found, state, now);

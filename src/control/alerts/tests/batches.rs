@@ -1,7 +1,7 @@
 //! A batch has one condition, from its first failure until a retry has succeeded.
 
 use super::{at, cluster, crash, fail, key, kinds, place, report};
-use crate::conditions::{Conditions, Observations, end_note, is_critical};
+use crate::conditions::{Conditions, Observations, described_batch, end_note, is_critical};
 use pannier_model::run::BatchItem;
 use pannier_model::{AllocClientStatus, EvalStatus, Evaluation, Job, JobType, TaskRunState, TaskState, fixtures};
 use pannier_state::{Command, State};
@@ -59,6 +59,8 @@ fn a_cancellation_ends_the_condition() {
     let condition = conditions.iter().next().unwrap();
     assert!(condition.cause.starts_with("1 of 1 runs of batch-1 failed"), "{}", condition.cause);
     assert_eq!(condition.commands[0], "pannier batch status batch-1");
+    assert!(condition.cause.contains("`batch cancel` only dismisses this alert"), "{}", condition.cause);
+    assert_eq!(described_batch(&state, condition, at(10)).map(|batch| &*batch.id), Some("batch-1"));
     state.must(Command::CancelBatch { key: ("default".into(), "batch-1".into()), submitter: None, at: at(5) });
     assert_eq!(found(&state), "");
     assert_eq!(end_note(&state, &Observations::default(), condition, at(10)), Some("the batch was cancelled"));
@@ -87,6 +89,8 @@ fn the_runs_of_images_share_one_condition() {
         fail(&mut state, id);
     }
     assert_eq!(found(&state), "run-failed");
+    let conditions = Conditions::list(&state, &Observations::default(), at(10));
+    assert_eq!(conditions.iter().next().unwrap().commands.last().unwrap(), "pannier job result run-2-00000000000b");
     let has_critical = |state: &State| Conditions::list(state, &Observations::default(), at(10)).iter().any(is_critical);
     assert!(!has_critical(&state));
     assert!(has_critical(&failed_sweep()));

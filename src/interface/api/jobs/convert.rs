@@ -28,7 +28,7 @@ pub fn stub(state: &State, job: &Job, with_meta: bool) -> JobListStub {
         modify_index: job.modify_index,
         job_modify_index: job.job_modify_index,
         batch_index: state.batch_that_counts(job).map(|batch| batch.create_index),
-        in_image_batch: job.batch_item().is_some() && job.parent_id.is_none(),
+        image_run: job.is_image_run(),
         submit_time: job.submit_time.0,
         meta: if with_meta { strings(&job.meta) } else { BTreeMap::new() },
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::VisibleState;
 use crate::alerts::{channels, only_namespace};
-use pannier_alerts::conditions::{Conditions, Observations, is_critical};
+use pannier_alerts::conditions::{Conditions, Observations, described_batch, is_critical};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_model::alert::{AlertChannel, Silence};
@@ -35,6 +35,9 @@ impl VisibleState {
             let (began_at, sent_to) = alerts.remove(&condition.key()).unwrap_or_default();
             (row.since, row.sent_to, row.silenced) =
                 (condition.since.unwrap_or(began_at).0, sent_to, self.state.is_silenced(condition, now));
+            if let Some(batch) = described_batch(&self.state, condition, now) {
+                row.batch_id = batch.id.to_string();
+            }
             shown.push(row);
         }
         shown

@@ -17,7 +17,7 @@ use pannier_wire::types::agent::{AgentMember, ServerMembers};
 use pannier_wire::types::alert::Condition;
 use pannier_wire::types::job::JobListStub;
 use pannier_wire::types::node::{NodeListStub, REVOKED};
-use pannier_wire::types::status::{ConditionStatus, MemberStatus, NodeStatus};
+use pannier_wire::types::status::{ConditionStatus, JobStatus, JobType, MemberStatus, NodeStatus};
 
 /// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
 const MAX_LISTED: usize = 10;
@@ -26,7 +26,7 @@ const MAX_LISTED: usize = 10;
 /// missing.
 const USUAL_START: i64 = 60;
 
-/// How the table shows the finished runs of periodic jobs, parameterized jobs and batches.
+/// How the table shows finished runs.
 #[derive(Debug, Clone, Copy, Default)]
 pub enum FinishedRuns {
     #[default]
@@ -73,16 +73,35 @@ fn render_table(jobs: &[JobListStub], namespace: Option<&str>, style: Style) -> 
     job_table(jobs, namespace == Some("*")).render_or("No running jobs", style)
 }
 
-/// The table of the other jobs, and a line that counts the finished runs.
+/// The table of the other jobs, a line that counts the finished runs, and one for each namespace in which some of them have failed.
 fn render_without_finished_runs(jobs: &[JobListStub], namespace: Option<&str>, style: Style) -> String {
-    let shown: Vec<JobListStub> = jobs.iter().filter(|job| job.ended_run().is_none()).cloned().collect();
+    let (finished, shown): (Vec<JobListStub>, Vec<JobListStub>) = jobs.iter().cloned().partition(is_finished_run);
     let table = render_table(&shown, namespace, style);
-    let count = jobs.len() - shown.len();
+    let count = finished.len();
     if count == 0 {
         return table;
     }
     let flag = namespace.map(namespace_flag).unwrap_or_default();
-    format!("{table}\n`pannier job status{flag}` also lists {count} finished run{}.", plural(count as u64))
+    let mut lines = vec![table, format!("`pannier job status{flag}` also lists {count} finished run{}.", plural(count as u64))];
+    let mut failures: BTreeMap<&str, usize> = BTreeMap::new();
+    for run in finished.iter().filter(|run| has_failed(run)) {
+        *failures.entry(run.namespace.as_str()).or_default() += 1;
+    }
+    for (name, failed) in failures {
+        lines.push(format!("{failed} of them failed: see `pannier job runs{} -status failed`.", namespace_flag(name)));
+    }
+    lines.join("\n")
+}
+
+/// Whether it is a batch job that has ended, however it was started.
+fn is_finished_run(job: &JobListStub) -> bool {
+    let is_run = job.r#type == JobType::Batch && !job.periodic && !job.parameterized_job;
+    job.ended_run().is_some() || (is_run && job.status == JobStatus::Dead)
+}
+
+fn has_failed(job: &JobListStub) -> bool {
+    let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
+    condition.is_some_and(|condition| condition.status == ConditionStatus::Failed)
 }
 
 /// The conditions of the machines that are in maintenance, unless their absence has raised an alert.
@@ -192,7 +211,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
     let mut found = conditions.iter().filter(|condition| {
         let is_failed_upgrade = condition.kind == DeploymentFailed.name() && condition.job_id.is_empty();
         is_failed_upgrade
-            || is_failed_batch(condition)
+            || condition.stands_for_runs()
             || even_if_minor.contains(&condition.kind.as_str())
             || (kinds.contains(&condition.kind.as_str()) && !condition.minor)
     });
@@ -205,26 +224,14 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
     lines.join("\n")
 }
 
-fn is_failed_batch(condition: &Condition) -> bool {
-    condition.kind == ConditionKind::RunFailed.name() && condition.alloc_id.is_empty() && !condition.minor
-}
-
-/// Whether the job is an ended run of a batch, and [`other_problems`] shows a failed batch of its parent in its place.
-fn is_shown_as_batch(job: &JobListStub, conditions: &[Condition]) -> bool {
-    if job.batch_index.is_none() && !job.in_image_batch {
-        return false;
-    }
-    let Some(run) = job.ended_run() else { return false };
-    conditions.iter().any(|row| is_failed_batch(row) && row.namespace == job.namespace && row.job_id.as_str() == &*run.parent.id)
-}
-
 /// The jobs whose problems still matter. Of the runs that have ended, those are the newest ones of each job that is not stopped.
+/// [`other_problems`] shows a condition in place of the ended runs of batches and of images.
 fn current(jobs: &[JobListStub]) -> Vec<&JobListStub> {
     let parents = jobs.iter().filter(|job| !job.stop && (job.periodic || job.parameterized_job));
     let parents: BTreeSet<_> = parents.map(|job| (&job.namespace, &job.id)).collect();
-    let runs = jobs.iter().filter(|job| !job.stop && (job.in_image_batch || parents.contains(&(&job.namespace, &job.parent_id))));
+    let runs = jobs.iter().filter(|job| !job.stop && parents.contains(&(&job.namespace, &job.parent_id)));
     let newest = NewestRuns::among(runs.filter_map(JobListStub::ended_run));
-    jobs.iter().filter(|job| job.ended_run().is_none_or(|run| newest.contains(&run))).collect()
+    jobs.iter().filter(|job| job.ended_run().is_none_or(|run| run.batch_index.is_none() && newest.contains(&run))).collect()
 }
 
 /// The problems of all these jobs, in the order of their conditions: causes come first.
@@ -232,7 +239,6 @@ async fn problems_of(session: &Session, jobs: &[JobListStub], conditions: &[Cond
     let mut texts = Vec::new();
     let places: BTreeMap<_, _> = conditions.iter().enumerate().rev().map(|(place, row)| ((&row.namespace, &row.job_id), place)).collect();
     let mut jobs = current(jobs);
-    jobs.retain(|job| !is_shown_as_batch(job, conditions));
     jobs.sort_by_cached_key(|job| places.get(&(&job.namespace, &job.id)).copied().unwrap_or(usize::MAX));
     for job in jobs {
         let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
@@ -242,7 +248,7 @@ async fn problems_of(session: &Session, jobs: &[JobListStub], conditions: &[Cond
             continue;
         };
         if texts.len() == MAX_LISTED {
-            texts.push("...".to_owned());
+            texts.push("More jobs have problems: `pannier job status JOB` shows those of one".to_owned());
             break;
         }
         texts.push(Problems::of(&session.client, condition).await.render(Some(&job.id), session.style));
@@ -310,19 +316,38 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_batch_takes_the_place_of_its_ended_runs() {
+    fn a_condition_takes_the_place_of_the_ended_runs_of_batches_and_images() {
         let jobs: Vec<JobListStub> = serde_json::from_value(json!([
+            {"ID": "a", "ParameterizedJob": true, "Status": "running"},
             {"ID": "a/1", "ParentID": "a", "Status": "dead", "BatchIndex": 1},
-            {"ID": "image-run", "InImageBatch": true, "Status": "dead", "BatchIndex": 2},
             {"ID": "a/unplaced", "ParentID": "a", "Status": "pending", "BatchIndex": 1},
-            {"ID": "a/single", "ParentID": "a", "Status": "dead"},
-            {"ID": "b/1", "ParentID": "b", "Status": "dead", "BatchIndex": 3},
+            {"ID": "in-batch", "ImageRun": true, "Status": "dead", "BatchIndex": 2},
+            {"ID": "single", "ImageRun": true, "Status": "dead"},
+            {"ID": "unplaced", "ImageRun": true, "Status": "pending"},
+            {"ID": "from-file", "Type": "batch", "Status": "dead"},
         ]))
         .unwrap();
-        let failed_batch = |parent: &str| Condition { kind: "run-failed".into(), job_id: parent.into(), ..Default::default() };
-        let conditions = ["a", pannier_model::run::IMAGE_RUNS].map(failed_batch);
-        let listed: Vec<_> = jobs.iter().filter(|job| !is_shown_as_batch(job, &conditions)).map(|job| job.id.as_str()).collect();
-        assert_eq!(listed, ["a/unplaced", "a/single", "b/1"]);
+        assert_eq!(current(&jobs).iter().map(|job| &job.id).collect::<Vec<_>>(), ["a", "a/unplaced", "unplaced", "from-file"]);
+        let is_shown = |parent: &str, allocation: &str| {
+            let condition =
+                Condition { kind: "run-failed".into(), job_id: parent.into(), alloc_id: allocation.into(), ..Default::default() };
+            !other_problems(&[condition], Style::PLAIN).is_empty()
+        };
+        assert!(is_shown("a", ""));
+        assert!(is_shown(pannier_model::run::IMAGE_RUNS, "0a1b"));
+        assert!(!is_shown("a", "0a1b"), "a single dispatch is listed as a job");
+    }
+
+    #[test]
+    fn finished_batch_jobs_are_counted_with_their_failures() {
+        let jobs: Vec<JobListStub> = serde_json::from_value(json!([
+            {"ID": "good", "Namespace": "ops", "Type": "batch", "Status": "dead"},
+            {"ID": "bad", "Namespace": "ops", "Type": "batch", "Status": "dead", "JobSummary": {"Condition": {"Status": "failed"}}},
+        ]))
+        .unwrap();
+        let text = render_without_finished_runs(&jobs, None, Style::PLAIN);
+        let failures = "1 of them failed: see `pannier job runs -namespace ops -status failed`.";
+        assert_eq!(text.lines().collect::<Vec<_>>(), ["No running jobs", "`pannier job status` also lists 2 finished runs.", failures]);
     }
 
     #[test]
@@ -331,7 +356,7 @@ mod tests {
             {"ID": "a", "Periodic": true, "Status": "running"},
             {"ID": "a/1", "ParentID": "a", "Status": "dead"},
             {"ID": "a/2", "ParentID": "a", "Status": "running"},
-            {"ID": "image-run", "InImageBatch": true, "Status": "dead"},
+            {"ID": "image-run", "ImageRun": true, "Status": "dead"},
             {"ID": "stopped", "Status": "dead", "Stop": true},
         ]))
         .unwrap();

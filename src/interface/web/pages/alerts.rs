@@ -13,6 +13,7 @@ use crate::pages::allocations::logs::time_parameter;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_model::alert::WebhookFormat;
+use pannier_model::run::IMAGE_RUNS;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 use pannier_wire::types::alert::{AlertChannel, Condition, Silence};
@@ -40,7 +41,8 @@ pub async fn conditions(context: &PageContext) -> Vec<Condition> {
 /// The address of the page about the condition's subject.
 pub fn link(condition: &Condition) -> String {
     match condition.kind.as_str() {
-        _ if condition.job_id == pannier_model::run::IMAGE_RUNS => "/ui/jobs".to_owned(),
+        _ if !condition.batch_id.is_empty() => components::batch_address(&condition.namespace, &condition.batch_id),
+        _ if condition.job_id == IMAGE_RUNS => "/ui/jobs".to_owned(),
         _ if !condition.job_id.is_empty() => components::job_address(&JobKey::new(&*condition.namespace, &*condition.job_id)),
         _ if !condition.node_id.is_empty() => format!("/ui/clients/{}", condition.node_id),
         _ if !condition.volume_id.is_empty() => format!("{}/{}", volumes::ADDRESS, condition.volume_id),
@@ -77,8 +79,9 @@ fn condition_table(context: &PageContext, conditions: &[Condition]) -> Markup {
                 td class="extra" { (condition.kind) }
                 td class="text" {
                     (condition.cause)
-                    @if !condition.job_id.is_empty() {
-                        " · " a href={ (link(condition)) "/logs" @if condition.since > 0 { "?at=" (time_parameter(Timestamp(condition.since))) "#here" } } { "output" }
+                    @if !condition.job_id.is_empty() && condition.job_id != IMAGE_RUNS {
+                        @let job = components::job_address(&JobKey::new(&*condition.namespace, &*condition.job_id));
+                        " · " a href={ (job) "/logs" @if condition.since > 0 { "?at=" (time_parameter(Timestamp(condition.since))) "#here" } } { "output" }
                     }
                     @if !condition.jobs.is_empty() {
                         ". Affected jobs:"

@@ -9,7 +9,7 @@ use super::{nodes, volumes};
 use crate::charts::current;
 use crate::charts::usage::{self, Usage};
 use crate::components::{self, Severity, figure};
-use crate::failing_jobs::{counted_as, is_failing, without_earlier_runs};
+use crate::failing_jobs::{counted_as, is_failing, with_failed_runs, without_earlier_runs};
 use crate::page_context::PageContext;
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
@@ -53,9 +53,9 @@ fn of_nodes(state: &VisibleState) -> Markup {
 fn of_jobs(state: &VisibleState, conditions: &[Condition]) -> Markup {
     let routes: Vec<_> =
         conditions.iter().filter(|condition| condition.kind == ConditionKind::RouteFailing.name() && !condition.minor).collect();
-    let mut all_jobs = BTreeSet::new();
-    let mut active_jobs = BTreeSet::new();
-    let mut failing_jobs = BTreeSet::new();
+    let mut failing_jobs = with_failed_runs(conditions);
+    let mut active_jobs = failing_jobs.clone();
+    let mut all_jobs = failing_jobs.clone();
     let [mut running, mut wanted, mut canaries] = [0_u64; 3];
     for job in without_earlier_runs(state) {
         let condition = state.job_condition(job);

@@ -110,7 +110,8 @@ fn severity(condition: &Condition) -> Severity {
 fn open(context: &PageContext, condition: &Condition) -> Markup {
     let is_denied = !condition.node_id.is_empty() && !context.state.allows(Capability::NodeRead, Resource::Any);
     let kind = if is(condition, ConditionKind::ChannelFailing) { "the channel " } else { "" };
-    html! { @if !is_denied { a href=(alerts::link(condition)) { "Open " (kind) (condition.name) } } }
+    let name = if condition.batch_id.is_empty() { &condition.name } else { &condition.batch_id };
+    html! { @if !is_denied { a href=(alerts::link(condition)) { "Open " (kind) (name) } } }
 }
 
 fn card(context: &PageContext, condition: &Condition, all: &[Condition]) -> Markup {

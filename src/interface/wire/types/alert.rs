@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
 use pannier_model::Text;
+use pannier_model::condition::ConditionKind;
+use pannier_model::run::IMAGE_RUNS;
 
 /// Something that is wrong in the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -34,6 +36,9 @@ pub struct Condition {
     #[serde(rename = "AllocID")]
     pub alloc_id: String,
     pub task: String,
+    /// The batch whose failed runs it describes.
+    #[serde(rename = "BatchID", skip_serializing_if = "String::is_empty")]
+    pub batch_id: String,
     /// The jobs that it affects, if the subject is no job.
     pub jobs: Vec<AffectedJob>,
     /// Another condition explains it, or it is harmless so far. It starts no alert.
@@ -157,6 +162,16 @@ pub struct SilenceRequest {
 }
 
 impl Condition {
+    /// Whether it reports failed runs of a batch or of images. These runs are a problem only while such a condition lasts.
+    pub fn stands_for_runs(&self) -> bool {
+        let is_of_images = self.job_id == IMAGE_RUNS;
+        let is_run_failure = self.kind == ConditionKind::RunFailed.name();
+        // The condition of a single run names its instance.
+        let is_failed_batch = is_run_failure && self.alloc_id.is_empty();
+        let is_failed_image_run = is_of_images && (is_run_failure || self.kind == ConditionKind::OutOfMemory.name());
+        !self.minor && (is_failed_batch || is_failed_image_run)
+    }
+
     /// What has become of it, in a few words.
     pub fn alert_status(&self) -> String {
         match &self.sent_to[..] {

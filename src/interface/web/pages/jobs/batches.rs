@@ -1,4 +1,4 @@
-//! The batches on the page of a parameterized job, and below the list of jobs.
+//! The batches on the page of a parameterized job, and above the list of jobs.
 
 use std::cmp::Reverse;
 

@@ -31,7 +31,7 @@ use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::{Search, components, layout};
 use pannier_api::VisibleState;
-use pannier_model::Job;
+use pannier_model::{Job, JobStatus};
 use pannier_wire::types::history::{GroupBy, HistoryRequest, Metric};
 use pannier_wire::types::job::JobCondition;
 use pannier_wire::types::namespace::Namespace;
@@ -75,15 +75,17 @@ pub async fn render(context: &PageContext, search: &Search) -> Markup {
     arrange(state, &order, &mut rows);
     let (shown, parts) = order.part(&rows, search.page);
     let is_filtered = !part.is_empty() || !status.is_empty() || !namespace.is_empty();
+    // Batches come first, because their runs can fill many pages of the list.
+    let batches = html! { @if status.is_empty() { (batches::matching(context, part)) } };
+    let list = if shown.is_empty() { components::empty("No job matches.", &html! {}) } else { table(state, &order, shown, &usage) };
     let content = html! {
         (components::title("Jobs", &html! {}, &html! { @if !rows.is_empty() || is_filtered { (overview::run_button(context, namespace)) } }))
-        @if rows.is_empty() && !is_filtered { (overview::first_job(context)) }
+        @if rows.is_empty() && !is_filtered { (batches) (overview::first_job(context)) }
         @else {
             (filter(context, part, status, namespace))
-            @if shown.is_empty() { (components::empty("No job matches.", &html! {})) } @else { (table(state, &order, shown, &usage)) }
+            @if batches.0.is_empty() { (list) } @else { (batches) (components::section("Jobs and runs", "", &html! {}, &list)) }
         }
         (parts)
-        @if status.is_empty() { (batches::matching(context, part)) }
     };
     layout::page(context, "Jobs", "/ui/jobs", &content)
 }
@@ -92,9 +94,10 @@ pub async fn render(context: &PageContext, search: &Search) -> Markup {
 pub async fn summary(context: &PageContext, limit: usize) -> Markup {
     let usage = fetch_usage(context).await;
     let state = &context.state;
-    // Their parents say how the last run went.
+    // Parents say how their last run went, and a condition does so for images.
+    let is_listed = |job: &Job| job.parent_id.is_none() && (job.status != JobStatus::Dead || !job.is_image_run());
     let mut rows: Vec<Row<'_>> =
-        state.jobs().filter(|job| job.parent_id.is_none() && context.shows(&job.key.namespace)).map(|job| Row::new(job)).collect();
+        state.jobs().filter(|job| is_listed(job) && context.shows(&job.key.namespace)).map(|job| Row::new(job)).collect();
     arrange(state, &Order::new("", &[], "state"), &mut rows);
     let table = table(state, &Order::new("/ui/jobs", &[], ""), &rows[..rows.len().min(limit)], &usage);
     let note = format!("{}, problems first", rows.len());

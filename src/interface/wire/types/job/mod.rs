@@ -52,9 +52,9 @@ pub struct JobListStub {
     /// The index at which the batch of this run was created (pannier's own). Absent after a retry has taken the run's place.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_index: Option<u64>,
-    /// Whether it is a run of a batch of images, which has no parent (pannier's own).
+    /// Whether it is the run of an image, alone or in a batch, which has no parent (pannier's own).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub in_image_batch: bool,
+    pub image_run: bool,
     /// Unix time in nanoseconds.
     pub submit_time: i64,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "BTreeMap::is_empty")]
@@ -64,7 +64,7 @@ pub struct JobListStub {
 impl JobListStub {
     /// `None` unless this is a run that has ended.
     pub fn ended_run(&self) -> Option<EndedRun<JobKey>> {
-        let parent_id = if self.in_image_batch { IMAGE_RUNS } else { self.parent_id.as_str() };
+        let parent_id = if self.image_run { IMAGE_RUNS } else { self.parent_id.as_str() };
         if parent_id.is_empty() || self.status != JobStatus::Dead {
             return None;
         }
