@@ -1,19 +1,30 @@
 //! Looks for images on the nodes of a project, and pulls them there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures_util::{StreamExt as _, stream};
 
 use super::target::unless_denied;
 use crate::output::note;
 use pannier_client::{Client, ClientError};
 use pannier_images::Reference;
 use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::images::NodeImage;
 use pannier_wire::types::status::{ClientStatus, JobType, NodeStatus};
 
 /// A project that runs nowhere may start on any node. In a larger cluster, that node alone pulls when the project starts.
 const MAX_NODES: usize = 10;
+
+/// The time after which a node that has not listed its images counts as silent. The servers need much longer to notice a lost link.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// How many nodes are asked for their images at a time.
+const PARALLEL_REQUESTS: usize = 16;
+
+type Listing = Result<Vec<NodeImage>, ClientError>;
 
 /// The nodes of the `containers`, or without containers all that can run one.
 pub struct ImageNodes<'a> {
@@ -45,19 +56,46 @@ impl ImageNodes<'_> {
         Ok(nodes.into_iter().map(|node| (node.id, node.name)).collect())
     }
 
+    /// The images of each of the `nodes`, which are names by ids. A silent site is left out, like one that is known to be away.
+    pub async fn images(&self, nodes: &BTreeMap<String, String>) -> Vec<Listing> {
+        let at_sites = self.containers.iter().filter(|row| row.job_type == JobType::System && !row.site.is_empty());
+        let sites: BTreeMap<&str, &str> = at_sites.map(|row| (row.node_id.as_str(), row.site.as_str())).collect();
+        let mut requests = Vec::new();
+        for (id, name) in nodes {
+            requests.push(Box::pin(self.images_of(id, name, sites.get(id.as_str()).copied())));
+        }
+        let listings: Vec<Option<Listing>> = stream::iter(requests).buffer_unordered(PARALLEL_REQUESTS).collect().await;
+        listings.into_iter().flatten().collect()
+    }
+
+    /// `None` if the node is the box of a `site`, and is silent.
+    async fn images_of(&self, id: &str, name: &str, site: Option<&str>) -> Option<Listing> {
+        let mut request = pin!(self.client.list_images(Some(id)));
+        if let Ok(listing) = tokio::time::timeout(SILENCE, &mut request).await {
+            return Some(listing);
+        }
+        if let Some(site) = site {
+            note(&format!("warning: the box {name} of site {site} does not answer, so its images are not checked"));
+            return None;
+        }
+        note(&format!("Waiting for the node {name} to list its images."));
+        Some(request.await)
+    }
+
     /// Whether all of them have the image. `None` if a node is away or not known, or if the token may not ask.
     pub async fn have(&self, image: &str) -> Option<bool> {
         let reference: Reference = image.parse().ok()?;
         // A node stores a name with a digest without its tag.
         let name = reference.digest().map_or_else(|| reference.to_string(), |digest| reference.with_digest(digest).to_string());
         let nodes = self.names().await.ok()?;
-        for id in nodes.keys() {
-            let images = self.client.list_images(Some(id)).await.ok()?;
+        let listings = self.images(&nodes).await;
+        for listing in &listings {
+            let images = listing.as_ref().ok()?;
             if !images.iter().any(|image| image.names.contains(&name)) {
                 return Some(false);
             }
         }
-        (!nodes.is_empty()).then_some(true)
+        (!listings.is_empty()).then_some(true)
     }
 
     /// A node that has asked the registry within `max_age` does not ask again.
@@ -90,4 +128,31 @@ pub async fn pushed_images(client: &Client) -> Result<Vec<pannier_wire::types::i
 
 pub fn is_denied(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ClientError>().is_some_and(ClientError::is_denied)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_client::ClientOptions;
+
+    #[tokio::test]
+    async fn only_a_silent_site_is_not_awaited() {
+        // The kernel accepts the connections, and nothing answers.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = format!("http://{}", silent.local_addr().unwrap()).parse().unwrap();
+        let client = Client::new(ClientOptions { address, token: None, namespace: None, region: None, tls: None });
+        let container =
+            |job_type| AllocationListStub { node_id: "n1".to_owned(), site: "north".to_owned(), job_type, ..AllocationListStub::default() };
+        let at_site = ImageNodes { client: &client, containers: &[container(JobType::System)], is_quiet: true };
+        let other = ImageNodes { client: &client, containers: &[container(JobType::Service)], is_quiet: true };
+        let names = BTreeMap::from([("n1".to_owned(), "box".to_owned())]);
+
+        let mut of_other = Box::pin(other.images(&names));
+        let of_site = tokio::select! {
+            biased;
+            _ = &mut of_other => panic!("the wait for a node that is no site has ended"),
+            listings = Box::pin(at_site.images(&names)) => listings,
+        };
+        assert!(of_site.is_empty());
+    }
 }

@@ -1,6 +1,6 @@
 //! `compose pull`, and which containers `up` replaces because their tag names another image now.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
@@ -214,9 +214,12 @@ pub async fn outdated(
 ) -> BTreeSet<String> {
     let services = || project.services.iter().filter(|service| selected.contains(&service.name));
     let mut outdated = BTreeSet::new();
-    for node in containers.iter().filter(|row| has_image(row)).map(|row| &row.node_id).collect::<BTreeSet<_>>() {
+    let with_image = containers.iter().filter(|row| has_image(row));
+    let names: BTreeMap<String, String> = with_image.map(|row| (row.node_id.clone(), row.node_name.clone())).collect();
+    let nodes = ImageNodes { client, containers, is_quiet: false };
+    for listing in nodes.images(&names).await {
         // `up` must work while the node is away, and with a token that may not read nodes.
-        let images = client.list_images(Some(node)).await.unwrap_or_default();
+        let images = listing.unwrap_or_default();
         for service in services() {
             let Ok(name) = service.image.parse::<Reference>().map(|name| name.to_string()) else { continue };
             let Some(tagged) = images.iter().find(|image| image.names.contains(&name)) else { continue };
