@@ -131,7 +131,9 @@ fn a_repeated_request_waits_for_the_same_run() {
         assert!(text(&error).starts_with(&format!("{field}: ")), "{error}");
     }
     assert_eq!(post(&agent, "", "/v1/runs?wait=soon", &too_large).0, 400);
-    assert_eq!(post(&agent, "", "/v1/runs", &json!({"Image": "example/shell:1", "Timout": "1s"})).0, 400);
+    let (status, error) = post(&agent, "", "/v1/runs", &json!({"Image": "example/shell:1", "Timout": "1s"}));
+    assert_eq!(status, 400);
+    assert_eq!(text(&error).trim(), "no run was started: Timout is not a field of this request; did you mean `Timeout`?");
     assert_eq!(rows(&agent, "/v1/runs"), 2);
 }
 

@@ -137,6 +137,12 @@ impl Call {
         Ok(read)
     }
 
+    /// Like [`Self::json`], but an unknown field with a value is an error, whose text begins with `refusal`.
+    pub(crate) fn strict_json<T: DeserializeOwned>(&self, refusal: &str) -> Result<T, ApiError> {
+        let (read, unread) = unknown::read_for_refusal(&self.json_body()?, &ENVELOPE).map_err(undecodable)?;
+        if unread.is_empty() { Ok(read) } else { Err(ApiError::bad_request(format!("{refusal}: {}", unread.join("\n")))) }
+    }
+
     /// The body as plain JSON, for a handler that checks the fields itself.
     pub(crate) fn json_body(&self) -> Result<Value, ApiError> {
         if self.body.iter().all(u8::is_ascii_whitespace) {

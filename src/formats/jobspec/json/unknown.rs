@@ -25,13 +25,25 @@ pub(super) fn read(value: &Json) -> Result<(ApiJob, Vec<Problem>), WrongField> {
 /// # Errors
 /// The first field whose value has the wrong type.
 pub fn read_noting<T: DeserializeOwned>(value: &Json, ignored: &[&str]) -> Result<(T, Vec<String>), WrongField> {
+    read_describing(value, ignored, ", and is ignored")
+}
+
+/// Like [`read_noting`], for a caller that refuses such fields: the sentences do not say that they are ignored.
+///
+/// # Errors
+/// The first field whose value has the wrong type.
+pub fn read_for_refusal<T: DeserializeOwned>(value: &Json, ignored: &[&str]) -> Result<(T, Vec<String>), WrongField> {
+    read_describing(value, ignored, "")
+}
+
+fn read_describing<T: DeserializeOwned>(value: &Json, ignored: &[&str], consequence: &str) -> Result<(T, Vec<String>), WrongField> {
     let (read, unread) = decode(value)?;
     let mut names: &'static [&'static str] = &[];
     // It always fails: the names are all that is asked for.
     let _ = T::deserialize(FieldNames(&mut names));
     let sentence = |path: String| {
         let help = did_you_mean(&path, names.iter().copied()).map_or_else(String::new, |help| format!("; {help}"));
-        format!("{path} is not a field of this request, and is ignored{help}")
+        format!("{path} is not a field of this request{consequence}{help}")
     };
     Ok((read, unread.into_iter().filter(|path| !ignored.contains(&path.as_str())).map(sentence).collect()))
 }

@@ -122,11 +122,7 @@ fn check_names(noun: &str, names: Vec<&str>) -> Result<(), String> {
 
 /// Refuses what would limit nothing: an unknown field with a value, and another region.
 async fn write(call: Call) -> HandlerResult {
-    let about_the_query = call.warnings.all().len();
-    let spec: QuotaSpec = call.json()?;
-    if let Some(unknown) = call.warnings.all().get(about_the_query) {
-        return Err(ApiError::bad_request(format!("the quota was not applied, because a limit could be lost: {unknown}")));
-    }
+    let spec: QuotaSpec = call.strict_json("the quota was not applied, because a limit could be lost")?;
     let region = call.api.server.status().region;
     // `global` is Nomad's default and means the agent's region.
     if let Some(other) = spec.limits.iter().map(|limit| &limit.region).find(|named| **named != region && *named != "global") {

@@ -55,11 +55,8 @@ pub(super) fn accepted(mut response: Response, noun: &str, id: &str, job: &JobKe
 }
 
 fn read_request(call: &Call) -> Result<RunRequest, ApiError> {
-    let mut request: RunRequest = call.json()?;
-    // A run with a misspelt limit must not start. The router adds the names to the error.
-    if !call.warnings.all().is_empty() {
-        return Err(ApiError::bad_request("no run was started, because a field would have no effect:"));
-    }
+    // A run with a misspelt limit must not start.
+    let mut request: RunRequest = call.strict_json("no run was started")?;
     if let Some(token) = call.query.get("idempotency_token") {
         if !request.idempotency_token.is_empty() && request.idempotency_token != token {
             return Err(ApiError::bad_request("IdempotencyToken differs from the parameter idempotency_token: send only one"));

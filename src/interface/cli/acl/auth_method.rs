@@ -155,7 +155,7 @@ impl Fields {
 fn read_config(argument: &str) -> anyhow::Result<AclAuthMethodConfig> {
     let value = serde_json::from_str(&read_argument(argument, "configuration")?);
     let value = value.context("-config must be JSON, `@FILE`, or `-` for standard input")?;
-    let (config, unknown) = unknown::read_noting(&value, &[]).map_err(|wrong| anyhow!("-config cannot be used: {wrong}"))?;
+    let (config, unknown) = unknown::read_for_refusal(&value, &[]).map_err(|wrong| anyhow!("-config cannot be used: {wrong}"))?;
     if !unknown.is_empty() {
         bail!("nothing was changed, because -config has unknown fields:\n{}", unknown.join("\n"));
     }
