@@ -8,10 +8,12 @@ use clap::Args;
 use super::console::{self, note};
 use super::lines::{Line, VARIABLE};
 use crate::exit::Exit;
+use crate::jobs::result_files::{self, Receipt};
 use crate::jobs::{result, runs};
 use crate::output::print;
 use crate::style::printable;
 use pannier_client::Client;
+use pannier_util::percent;
 use pannier_util::shell::namespace_flag;
 use pannier_wire::types::run::Run;
 use pannier_wire::types::status::{RunCause, RunStatus};
@@ -24,7 +26,7 @@ pub struct OutputFlags {
     /// Print a line of JSON for each run: its record with its output
     #[arg(long)]
     pub json: bool,
-    /// Save the files of each run's $PANNIER_RESULT_DIR in DIR/0, DIR/1 and so on; no file is replaced
+    /// Save the files of each run's $PANNIER_RESULT_DIR in DIR/0, DIR/1 and so on; only a failed attempt's files are replaced
     #[arg(long, value_name = "DIR")]
     download: Option<PathBuf>,
 }
@@ -114,8 +116,12 @@ impl<'a> Printer<'a> {
 
     async fn save_files(&self, position: u32, run: &Run) -> anyhow::Result<()> {
         let Some(parent) = self.flags.download.as_ref().filter(|_| has_record(run) && has_result(run)) else { return Ok(()) };
-        let directory = parent.join(position.to_string());
-        let saved = Box::pin(result::download_all(self.client, run, &directory)).await;
+        let directory = result_files::subdirectory(parent, &position.to_string())?;
+        let receipt = run.batch.as_ref().map(|item| Receipt {
+            path: parent.join(format!(".{}-{position}", percent::encode(&item.id))),
+            has_succeeded: run.status == RunStatus::Succeeded,
+        });
+        let saved = Box::pin(result::download_all(self.client, run, &directory, receipt.as_ref())).await;
         saved.with_context(|| format!("cannot save its files in {}", directory.display()))
     }
 }

@@ -31,6 +31,7 @@ pub mod promote;
 pub mod recommend;
 pub mod restart;
 pub mod result;
+pub(crate) mod result_files;
 pub mod retry;
 pub mod revert;
 pub mod run;

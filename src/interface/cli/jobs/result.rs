@@ -1,14 +1,14 @@
 //! `job result`: the record of one run, its output and its result files.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
 
+use super::result_files::{self, Receipt};
 use super::runs;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
@@ -49,7 +49,7 @@ impl ResultArgs {
         let session = self.connection.open()?;
         let run = session.client.run(&self.run, Duration::ZERO).await.with_context(|| format!("cannot read run {:?}", self.run))?;
         if let Some(directory) = &self.download {
-            let saved = download_all(&session.client, &run, directory).await;
+            let saved = download_all(&session.client, &run, directory, None).await;
             saved.with_context(|| format!("cannot save the result in {}", directory.display()))?;
             note(&format!("The result directory is saved in {}", directory.display()));
         }
@@ -62,11 +62,12 @@ impl ResultArgs {
     }
 }
 
-/// Each of several allocations gets a subdirectory, because their files may have the same names.
-pub async fn download_all(client: &Client, run: &Run, directory: &Path) -> anyhow::Result<()> {
+/// Each of several allocations gets a subdirectory, because their files may have the same names. A retry has other allocations, so they need
+/// no `receipt`.
+pub async fn download_all(client: &Client, run: &Run, directory: &Path, receipt: Option<&Receipt>) -> anyhow::Result<()> {
     let allocations: BTreeSet<&str> = run.tasks.iter().map(|task| task.alloc_id.as_str()).collect();
     if allocations.len() <= 1 {
-        return download(client, &run.id, "", directory).await;
+        return download(client, &run.id, "", directory, receipt).await;
     }
     if run.tasks.len() >= MAX_RECORDED_TASKS {
         note(&format!("Warning: only the first {MAX_RECORDED_TASKS} tasks are recorded; `pannier alloc fs` reads the files of others"));
@@ -74,8 +75,9 @@ pub async fn download_all(client: &Client, run: &Run, directory: &Path) -> anyho
     let mut failed = 0;
     for id in allocations {
         anyhow::ensure!(id.parse::<AllocId>().is_ok(), "{id:?} is not the id of an allocation");
+        let subdirectory = result_files::subdirectory(directory, id)?;
         // One absent node must not hold back the results on the others.
-        if let Err(error) = download(client, &run.id, id, &directory.join(id)).await {
+        if let Err(error) = download(client, &run.id, id, &subdirectory, None).await {
             note(&format!("allocation {id}: {error:#}"));
             failed += 1;
         }
@@ -85,23 +87,14 @@ pub async fn download_all(client: &Client, run: &Run, directory: &Path) -> anyho
 }
 
 /// Unpacks the archive only when it is complete, so that a broken connection leaves no partial files.
-async fn download(client: &Client, run: &str, allocation: &str, directory: &Path) -> anyhow::Result<()> {
+async fn download(client: &Client, run: &str, allocation: &str, directory: &Path, receipt: Option<&Receipt>) -> anyhow::Result<()> {
     let mut stream = client.run_result(run, allocation).await?;
     std::fs::create_dir_all(directory)?;
     let mut file = tempfile::tempfile_in(directory)?;
     while let Some(bytes) = stream.next().await? {
         file.write_all(&bytes)?;
     }
-    Ok(unpack(file, directory)?)
-}
-
-fn unpack(mut file: File, directory: &Path) -> io::Result<()> {
-    file.rewind()?;
-    let mut archive = tar::Archive::new(file);
-    archive.set_overwrite(false);
-    // Other users of this machine must not get write access, whatever the archive says.
-    archive.set_mask(0o022);
-    archive.unpack(directory)
+    result_files::save(file, directory, receipt)
 }
 
 fn render(run: &Run, style: Style) -> String {
@@ -143,26 +136,4 @@ fn facts(run: &Run) -> Pairs {
     facts.add("Started", time::at_text(run.started_at.as_deref()));
     facts.add("Finished", time::at_text(run.finished_at.as_deref()));
     facts
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn archive(content: &[u8]) -> File {
-        let mut builder = tar::Builder::new(tempfile::tempfile().unwrap());
-        let mut header = tar::Header::new_gnu();
-        header.set_size(content.len() as u64);
-        header.set_mode(0o644);
-        builder.append_data(&mut header, "sum", content).unwrap();
-        builder.into_inner().unwrap()
-    }
-
-    #[test]
-    fn a_download_replaces_no_file() {
-        let directory = tempfile::tempdir().unwrap();
-        unpack(archive(b"first"), directory.path()).unwrap();
-        assert!(unpack(archive(b"second"), directory.path()).is_err());
-        assert_eq!(std::fs::read(directory.path().join("sum")).unwrap(), b"first");
-    }
 }
