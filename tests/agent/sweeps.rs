@@ -2,12 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use pannier_kit::containers::can_run;
 use pannier_kit::namespace::enter_own_network;
 use pannier_kit::scripts::{CONTAINER, Script, import_image};
-use pannier_kit::{TestAgent, crash, program};
+use pannier_kit::{TestAgent, crash, program, signal};
 use serde_json::{Value, json};
 
 use crate::access::start_server;
@@ -145,6 +146,22 @@ fn two_calls_run_a_sweep_and_read_its_results() {
 
     let output = batch_run(&agent, &["-image", IMAGE, "-stdin", "-", "--", "grep", "-c", ":::", "a", "b"], "a\nab\n");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "2\n1\n", "{output:?}");
+}
+
+#[test]
+fn sigterm_ends_batch_run_and_leaves_its_batch_running() {
+    let agent = agent_with_job("until [ -e terminated ]; do sleep 0.1; done");
+    let path = agent.dir.path().join("lines");
+    fs::write(&path, "N=1\n").unwrap();
+    let mut command = Command::new(program());
+    command.args(["batch", "run", "-job", "sweep"]).env("NOMAD_ADDR", agent.address());
+    let mut run = command.stdin(File::open(path).unwrap()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(run.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let id = lines.find_map(|line| line.strip_prefix("Started ").map(str::to_owned)).unwrap();
+    signal(run.id(), "TERM");
+    assert_eq!(run.wait().unwrap().signal(), Some(15));
+    create(&agent, "terminated");
+    assert_eq!(await_end(&agent, &id)["Status"], "succeeded");
 }
 
 #[test]

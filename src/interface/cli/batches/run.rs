@@ -22,7 +22,7 @@ use crate::jobs::dispatch_inputs;
 use crate::output::print;
 use crate::wait::retry;
 use crate::{resolve, stdin};
-use pannier_client::{Client, ResultOrder};
+use pannier_client::{Client, ClientError, ResultOrder};
 use pannier_util::text_file;
 use pannier_wire::types::run::{Batch, BatchRequest, RunRequest};
 
@@ -85,7 +85,7 @@ pub struct RunArgs {
 
 impl RunArgs {
     pub async fn run(self) -> Outcome {
-        let mut interrupts = Interrupts::listen_in_foreground()?;
+        let mut interrupts = Interrupts::listen()?;
         let session = self.connection.open()?;
         let line_use = if self.job.is_some() { LineUse::Dispatch } else { LineUse::of_command(&self.command)? };
         let mut defaults = RunRequest { command: line_use.shared_command(), ..self.shared.defaults(&line_use.variables())? };
@@ -203,12 +203,38 @@ async fn submit(client: &Client, mut submission: Submission<'_>, interrupts: &mu
 
 /// Cancels the batch, and says whether that has worked.
 async fn cancel(client: &Client, batch: &Batch, interrupts: &mut Interrupts) {
-    let cancelling = Box::pin(retry(|| client.cancel_batch(&batch.id)));
     let command = render::command("cancel", &batch.namespace, &batch.id);
-    match interrupts.until_second(cancelling).await {
-        Some(Ok(after)) if after.cancelled => note(&format!("Batch {:?} cancelled: {}", batch.id, render::counts(&after))),
-        Some(Ok(after)) => note(&format!("Batch {:?} had already ended: {}", batch.id, render::counts(&after))),
-        Some(Err(error)) => note(&format!("The runs continue, because the batch cannot be cancelled: {error}\n  To cancel: {command}")),
+    match interrupts.until_second(Box::pin(cancel_unless_ended(client, &batch.id))).await {
+        Some(Ok(summary)) => note(&summary),
+        Some(Err(error)) => note(&format!("The runs may continue, because the batch cannot be cancelled: {error}\n  To cancel: {command}")),
         None => note(&format!("The runs may continue.\n  To cancel: {command}")),
+    }
+}
+
+/// Returns a line about the outcome. The servers would also mark a batch as cancelled that has ended.
+async fn cancel_unless_ended(client: &Client, id: &str) -> Result<String, ClientError> {
+    match retry(|| client.batch(id, Duration::ZERO)).await {
+        Ok(batch) if batch.status.has_ended() => return Ok(format!("Batch {id:?} had already ended: {}", render::counts(&batch))),
+        // A token may cancel its own batch without the right to read it.
+        Err(error) if !error.is_forbidden() => return Err(error),
+        _ => {}
+    }
+    let batch = retry(|| client.cancel_batch(id)).await?;
+    Ok(format!("Batch {id:?} cancelled: {}", render::counts(&batch)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_client::ClientOptions;
+    use pannier_client::loopback::agent;
+
+    #[tokio::test]
+    async fn a_batch_that_has_ended_is_not_cancelled() {
+        let (address, seen) = agent(|_| (200, vec![r#"{"ID":"b","Status":"failed"}"#])).await;
+        let client = Client::new(ClientOptions { address, token: None, namespace: None, region: None, tls: None });
+        let summary = cancel_unless_ended(&client, "b").await.unwrap();
+        assert!(summary.contains("had already ended"), "{summary}");
+        assert_eq!(seen.lock().unwrap().len(), 1);
     }
 }

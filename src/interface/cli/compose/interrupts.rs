@@ -19,7 +19,7 @@ impl Interrupts {
         Ok(Self { signal: Some(signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?), ..Self::default() })
     }
 
-    /// SIGTERM counts as Ctrl-C, because a service manager stops a command with it.
+    /// SIGTERM counts as Ctrl-C, because a service manager stops a foreground `up` with it.
     pub fn listen_in_foreground() -> anyhow::Result<Self> {
         Ok(Self { termination: Some(signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?), ..Self::listen()? })
     }
