@@ -15,6 +15,7 @@ use super::time;
 use crate::jobs::condition::{self, Problems};
 use crate::jobs::failing_checks::FailingChecks;
 use crate::jobs::steps::StepChanges;
+use crate::wait::retry;
 use pannier_client::{Client, ClientError, Indexed};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::deployment::{Deployment, DeploymentState};
@@ -118,14 +119,14 @@ pub async fn deployment(session: &Session, id: &str, full_ids: bool) -> Outcome 
 /// # Errors
 /// When the agent cannot be asked.
 pub async fn until_running(client: &Client, evaluation: &str) -> anyhow::Result<Option<String>> {
-    let mut evaluation = client.await_evaluation(evaluation, 0, WAIT).await?.value;
+    let mut evaluation = retry(|| client.await_evaluation(evaluation, 0, WAIT)).await?.value;
     // The evaluation was merged into another evaluation of the same job.
     while evaluation.status == EvalStatus::Canceled && !evaluation.next_eval.is_empty() {
-        evaluation = client.await_evaluation(&evaluation.next_eval, 0, WAIT).await?.value;
+        evaluation = retry(|| client.await_evaluation(&evaluation.next_eval, 0, WAIT)).await?.value;
     }
     let mut index = 0;
     loop {
-        let response = client.await_evaluation_allocations(&evaluation.id, index, WAIT).await?;
+        let response = retry(|| client.await_evaluation_allocations(&evaluation.id, index, WAIT)).await?;
         if settled(&response.value) {
             let mut wanted = response.value.into_iter().filter(|row| row.desired_status == DesiredStatus::Run);
             return Ok(wanted.find(|row| !matches!(row.client_status, ClientStatus::Running | ClientStatus::Complete)).map(|row| row.id));
@@ -158,7 +159,7 @@ impl<'a> Follower<'a> {
 
     /// Whether the deployment had ended before the evaluation was created. Its result then does not concern the current request.
     async fn deployment_ended_earlier(&self, evaluation: &Evaluation) -> anyhow::Result<bool> {
-        let deployment = self.client.deployment(&evaluation.deployment_id).await?;
+        let deployment = retry(|| self.client.deployment(&evaluation.deployment_id)).await?;
         let is_over = deployment.status.is_terminal();
         Ok(is_over && deployment.modify_index < evaluation.create_index)
     }
@@ -187,10 +188,10 @@ impl<'a> Follower<'a> {
     async fn until_evaluated(&mut self, id: &str) -> anyhow::Result<Evaluation> {
         let mut index = 0;
         loop {
-            let response = self.client.await_evaluation(id, index, WAIT).await?;
+            let response = retry(|| self.client.await_evaluation(id, index, WAIT)).await?;
             let lines = self.progress.evaluation(&response.value);
             self.print(lines)?;
-            let allocations = self.client.evaluation_allocations(id).await?;
+            let allocations = retry(|| self.client.evaluation_allocations(id)).await?;
             let lines = self.progress.allocations(&allocations, response.value.create_index);
             self.print(lines)?;
             if evaluation_ended(&response.value) {
@@ -203,7 +204,7 @@ impl<'a> Follower<'a> {
     async fn until_settled(&mut self, evaluation: &Evaluation) -> anyhow::Result<()> {
         let mut index = 0;
         loop {
-            let response = self.client.await_evaluation_allocations(&evaluation.id, index, POLL_INTERVAL).await?;
+            let response = retry(|| self.client.await_evaluation_allocations(&evaluation.id, index, POLL_INTERVAL)).await?;
             let lines = self.progress.allocations(&response.value, evaluation.create_index);
             self.print(lines)?;
             if settled(&response.value) {
@@ -214,7 +215,7 @@ impl<'a> Follower<'a> {
                 self.print_problems(&evaluation.job_id).await?;
                 // They also stay pending after their deployment has failed.
                 if !evaluation.deployment_id.is_empty() {
-                    let deployment = self.client.deployment(&evaluation.deployment_id).await?;
+                    let deployment = retry(|| self.client.deployment(&evaluation.deployment_id)).await?;
                     if deployment.status.is_terminal() && deployment.modify_index >= evaluation.create_index {
                         return Ok(());
                     }
@@ -260,13 +261,13 @@ impl<'a> Follower<'a> {
         let mut checks = FailingChecks::default();
         let mut unplaced_since: Option<Instant> = None;
         loop {
-            let response = self.client.await_deployment(id, index, POLL_INTERVAL).await?;
+            let response = retry(|| self.client.await_deployment(id, index, POLL_INTERVAL)).await?;
             let problems = self.print_problems(&response.value.job_id).await?;
             let lines = self.progress.deployment(&response.value);
             let has_changed = !lines.is_empty();
             self.print(lines)?;
             if has_changed && response.value.task_groups.values().any(|group| group.unhealthy_allocs > 0) {
-                let allocations = self.client.deployment_allocations(id).await?;
+                let allocations = retry(|| self.client.deployment_allocations(id)).await?;
                 let lines = self.progress.unhealthy(&allocations);
                 self.print(lines)?;
             }
@@ -343,13 +344,13 @@ impl<'a> Follower<'a> {
         if !failed.task_groups.values().any(|group| group.auto_revert) {
             return Ok(false);
         }
-        Ok(self.client.job(&failed.job_id).await?.version > failed.job_version)
+        Ok(retry(|| self.client.job(&failed.job_id)).await?.version > failed.job_version)
     }
 
     /// The deployment created after `failed`. `None` if none appears in time.
     async fn next_deployment(&self, failed: &Deployment) -> anyhow::Result<Option<String>> {
         for _ in 0..MAX_ROLLBACK_POLLS {
-            let latest = self.client.latest_deployment(&failed.job_id).await?;
+            let latest = retry(|| self.client.latest_deployment(&failed.job_id)).await?;
             if let Some(latest) = latest.filter(|latest| latest.create_index > failed.create_index) {
                 return Ok(Some(latest.id));
             }
@@ -380,6 +381,8 @@ async fn next_index<T>(asked: u64, response: &Indexed<T>) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use super::*;
     use pannier_client::ClientOptions;
     use pannier_client::loopback::{FakeResponse, agent};
@@ -403,6 +406,16 @@ mod tests {
     #[tokio::test]
     async fn a_running_job_exits_ok() {
         assert_eq!(follow(running).await.unwrap(), Exit::Ok);
+    }
+
+    #[tokio::test]
+    async fn following_goes_on_after_a_transient_error() {
+        static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+        let outcome = follow(|path| match path {
+            "/v1/deployment/d1" if !HAS_FAILED.swap(true, Ordering::Relaxed) => (502, vec!["the agent is away"]),
+            _ => running(path),
+        });
+        assert_eq!(outcome.await.unwrap(), Exit::Ok);
     }
 
     #[tokio::test]

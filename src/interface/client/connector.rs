@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::address::Address;
+use super::keep_alive::{ProbedStream, Traffic};
 use super::tls::Tls;
 
 /// Long enough for a far-away cluster, short enough for a person who mistyped an address.
@@ -36,13 +37,13 @@ impl Connector {
         Self { address, tls }
     }
 
-    pub(super) async fn connect(address: Address, tls: Option<Tls>) -> io::Result<Box<dyn Duplex>> {
+    pub(super) async fn connect(address: Address, tls: Option<Tls>, traffic: Traffic) -> io::Result<Box<dyn Duplex>> {
         let connecting = async {
             match address {
-                Address::Http { authority } => Ok(Box::new(dial(&authority).await?) as Box<dyn Duplex>),
+                Address::Http { authority } => Ok(Box::new(dial(&authority, traffic).await?) as Box<dyn Duplex>),
                 Address::Https { authority } => {
                     let tls = tls.ok_or_else(|| io::Error::other("no TLS settings"))?;
-                    let stream = dial(&authority).await?;
+                    let stream = dial(&authority, traffic).await?;
                     Ok(Box::new(tls.encrypt(&authority, stream).await?) as Box<dyn Duplex>)
                 }
                 Address::Unix { path } => connect_unix(path).await,
@@ -52,9 +53,9 @@ impl Connector {
     }
 }
 
-async fn dial(authority: &str) -> io::Result<TcpStream> {
+async fn dial(authority: &str, traffic: Traffic) -> io::Result<ProbedStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host(authority).await?.collect();
-    dial_first(&addresses, CONNECT_TIMEOUT).await
+    ProbedStream::new(dial_first(&addresses, CONNECT_TIMEOUT).await?, traffic)
 }
 
 /// Each address gets a share of `timeout`, so that a dead machine leaves time for the others.
@@ -90,7 +91,7 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let connecting = Self::connect(self.address.clone(), self.tls.clone());
+        let connecting = Self::connect(self.address.clone(), self.tls.clone(), Traffic::Interactive);
         Box::pin(async move { Ok(Transport(TokioIo::new(connecting.await?))) })
     }
 }

@@ -20,6 +20,7 @@ mod history;
 mod images;
 mod ingress;
 mod jobs;
+mod keep_alive;
 mod login;
 mod logs;
 mod network;

@@ -10,11 +10,11 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::ClientError;
+use super::keep_alive::ProbedStream;
 use pannier_util::certificate_check::{AnyCertificate, client_config};
 use pannier_util::text_file;
 
@@ -59,7 +59,7 @@ impl Tls {
         Ok(Self { config: Arc::new(config), server_name: options.server_name.clone() })
     }
 
-    pub(super) async fn encrypt(&self, authority: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn encrypt(&self, authority: &str, stream: ProbedStream) -> io::Result<TlsStream<ProbedStream>> {
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
         let name = self.server_name.as_deref().unwrap_or(host.trim_start_matches('[').trim_end_matches(']'));
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;

@@ -15,6 +15,7 @@ use crate::nomad;
 use crate::output::print;
 use crate::style::printable;
 use crate::time;
+use crate::wait::retry;
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 use pannier_wire::types::node::{DrainSpec, NodeDrainRequest};
@@ -154,9 +155,9 @@ async fn follow(session: &Session, id: &str, mut progress: DrainProgress) -> Out
     let mut index = 0;
     let mut quiet_since = Instant::now();
     loop {
-        let node = session.client.node(id).await?;
+        let node = retry(|| session.client.node(id)).await?;
         // Each migration changes an allocation and wakes this query. The end of the drain does not, so it is noticed after the timeout.
-        let rows = session.client.await_node_allocations(id, index, WAIT.min(progress.timeout())).await?;
+        let rows = retry(|| session.client.await_node_allocations(id, index, WAIT.min(progress.timeout()))).await?;
         index = rows.index;
         let mut lines = progress.update(&node, &rows.value);
         if !lines.is_empty() {
