@@ -476,6 +476,18 @@ mod tests {
     }
 
     #[test]
+    fn up_lists_an_address_that_all_sites_have_once() {
+        let till = |host: &str| {
+            let port =
+                Publisher { host: host.to_owned(), target_port: 80, published_port: 8000, protocol: None, host_network: String::new() };
+            Container { service: "till".to_owned(), publishers: vec![port], ..Container::default() }
+        };
+        let table = super::super::summary::address_table(&["0.0.0.0", "1.2.3.4", "0.0.0.0"].map(till));
+        let text = table.render(crate::style::Style::PLAIN);
+        assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), ["till     0.0.0.0:8000  80", "till     1.2.3.4:8000  80"]);
+    }
+
+    #[test]
     fn a_restart_after_exit_code_0_is_no_crash() {
         let tasks = json!({"web": {"Events": [{"Type": "Terminated", "ExitCode": 0}]}});
         let row = json!({"ClientStatus": "running", "Health": {"Reason": "crashed"}, "TaskGroup": "web", "TaskStates": tasks});

@@ -115,18 +115,27 @@ pub fn warnings_of(row: &AllocationListStub) -> Vec<String> {
     warnings.map(|event| format!("{}: {}.", row.task_group, event.display_message)).collect()
 }
 
+/// Lists the published ports. Equal rows appear once, because a project with sites has the same ports at each site.
+pub(super) fn address_table(containers: &[ps::Container]) -> Table {
+    let mut table = Table::new(["Service", "Address", "Container Port"]);
+    let mut seen = BTreeSet::new();
+    for container in containers {
+        for port in &container.publishers {
+            if seen.insert((&container.service, port.address(), port.target_port)) {
+                table.row([container.service.as_str().into(), port.address().into(), port.target_port.into()]);
+            }
+        }
+    }
+    table
+}
+
 pub async fn print_addresses(
     session: &Session,
     project: &Project,
     deployed: &DeployedProject,
     containers: &[ps::Container],
 ) -> anyhow::Result<()> {
-    let mut table = Table::new(["Service", "Address", "Container Port"]);
-    for container in containers {
-        for port in &container.publishers {
-            table.row([container.service.as_str().into(), port.address().as_str().into(), port.target_port.to_string().as_str().into()]);
-        }
-    }
+    let table = address_table(containers);
     print(&format!("Project {:?} is up.", project.name))?;
     if !table.is_empty() {
         print(&format!("\n{}", table.render(session.style)))?;
