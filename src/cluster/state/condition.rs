@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::instance::Instance;
 use super::State;
 use super::problem_order::causes_first;
-use pannier_model::{AllocId, Allocation, Deployment, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, Text, node_pool};
+use pannier_model::{
+    AllocId, Allocation, Deployment, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeId, NodeStatus, Text, node_pool,
+};
 use pannier_util::clock::Timestamp;
 
 pub use self::instance::of_instance;
@@ -60,8 +62,32 @@ pub struct Example {
     pub has_run: bool,
 }
 
+/// The condition of a job, and what it does not say about single nodes.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ConditionDetails {
+    pub condition: JobCondition,
+    /// The instances of a system job on silent nodes that `wanted` leaves out. Nothing replaces them, and their state is unknown.
+    pub unknown: u32,
+    /// By the kind, the group and the cause of a problem.
+    nodes: BTreeMap<(ProblemKind, Text, String), BTreeSet<NodeId>>,
+}
+
+impl ConditionDetails {
+    /// The nodes of the instances that have the problem. Empty for a problem without an example.
+    pub fn nodes_with(&self, problem: &JobProblem) -> BTreeSet<NodeId> {
+        self.nodes.get(&(problem.kind, problem.group.clone(), problem.cause.clone())).cloned().unwrap_or_default()
+    }
+}
+
 impl State {
     pub fn condition(&self, job: &Job, now: Timestamp) -> JobCondition {
+        self.condition_details(job, now).condition
+    }
+
+    #[doc(hidden)]
+    pub fn condition_details(&self, job: &Job, now: Timestamp) -> ConditionDetails {
+        let mut nodes: BTreeMap<(ProblemKind, Text, String), BTreeSet<NodeId>> = BTreeMap::new();
         let mut condition = JobCondition {
             health: JobHealth::Running,
             wanted: 0,
@@ -73,7 +99,7 @@ impl State {
         };
         if job.stop || job.is_template() {
             condition.health = if job.stop { JobHealth::Stopped } else { JobHealth::Template };
-            return condition;
+            return ConditionDetails { condition, unknown: 0, nodes };
         }
         let (mut starting, mut stopped) = (0, 0);
         let mut is_over = true;
@@ -132,6 +158,7 @@ impl State {
                     let has_run = row.task_states.get(&task).is_none_or(|state| state.started_at.is_some());
                     let example = Example { allocation: row.id, node: row.node_name.clone(), task, restarts, has_run };
                     let next_try = next_try.or(undecided.filter(|_| kind == ProblemKind::Failed));
+                    nodes.entry((kind, row.group.clone(), cause.clone())).or_default().insert(row.node_id);
                     add(
                         &mut condition.problems,
                         JobProblem { kind, group: row.group.clone(), count: 1, cause, example: Some(example), next_try },
@@ -168,11 +195,14 @@ impl State {
             wanted += instances.iter().filter(|(name, _)| job.group(name).is_none()).map(|(_, count)| *count).sum::<u32>();
         }
         // A system job queues nothing for a silent node. Without any other instance, it is not known to run.
+        let mut unknown = 0;
         if job.job_type == JobType::System && wanted == 0 {
             for row in &silent {
                 wanted += 1;
                 add(&mut condition.problems, on_silent_node(row));
             }
+        } else if job.job_type == JobType::System {
+            unknown = silent.iter().filter(|row| !self.is_retired(row.node_id)).count() as u32;
         }
         condition.wanted = wanted;
         condition.finished_at = condition.finished_at.filter(|_| is_over);
@@ -200,7 +230,7 @@ impl State {
             None => JobHealth::Running,
         };
         causes_first(job, &mut condition.problems);
-        condition
+        ConditionDetails { condition, unknown, nodes }
     }
 
     /// Whether the specification that was registered at `index` is that of `job`.

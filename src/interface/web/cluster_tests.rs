@@ -99,6 +99,25 @@ async fn instances_on_a_silent_node_are_not_healthy() {
 }
 
 #[tokio::test]
+async fn the_instance_of_a_system_job_on_a_node_that_is_down_is_unknown() {
+    let mut state = State::default();
+    let at = Timestamp(1);
+    let job = state.register(fixtures::job("till", JobType::System, 1), at);
+    for node in [1, 2] {
+        state.add_node(node, at);
+        state.execute(fixtures::placing(&job, NodeId(node), 0, 1, node * 100));
+        let id = state.allocations_on_node(NodeId(node)).next().unwrap().id;
+        state.report(id, AllocClientStatus::Running, at);
+    }
+    set_down(&mut state, Timestamp::now());
+    let silent = state.allocations_on_node(NodeId(1)).next().unwrap().id;
+    state.report(silent, AllocClientStatus::Unknown, at);
+    let page = text(&state, "/ui/").await;
+    assert_in_order(&page, &["What it affects", "till", "unknown It may still run on this node", "Instances 1 of 2 healthy 1 unknown"]);
+    assert!(!page.contains("No longer depends"), "{page}");
+}
+
+#[tokio::test]
 async fn a_silent_node_is_shown_at_once_and_before_other_problems() {
     let mut state = healthy();
     test_states::add_job(&mut state, &JobKey::new("default", "api"), 10);

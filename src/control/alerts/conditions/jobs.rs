@@ -9,11 +9,12 @@ use pannier_model::condition::Importance::{Effect, Harmless, Serious};
 use pannier_model::condition::{Condition, ConditionKind, Subject};
 use pannier_model::event_cause::EventCause;
 use pannier_model::follow_image::TagStatus;
+use pannier_model::node_revert::{short_list, site_and_name};
 use pannier_model::restart::Slot;
 use pannier_model::run::IMAGE_RUNS;
 use pannier_model::{Allocation, DeploymentStatus, Job, JobKey, JobStatus, Task, TaskState, event_kind};
 use pannier_state::State;
-use pannier_state::condition::{Example, JobHealth, JobProblem, ProblemKind};
+use pannier_state::condition::{ConditionDetails, Example, JobHealth, JobProblem, ProblemKind};
 use pannier_state::explanation::job_command;
 use pannier_state::problem_order::needed_groups;
 use pannier_util::clock::Timestamp;
@@ -99,7 +100,8 @@ fn is_attached_command(job: &Job) -> bool {
 }
 
 fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: bool, now: Timestamp) {
-    let mut problems = state.condition(job, now).problems;
+    let mut details = state.condition_details(job, now);
+    let mut problems = std::mem::take(&mut details.condition.problems);
     if job.batch_item().is_some() || is_attached_command(job) {
         // The batch reports the failures of its runs when they are final. The caller of `compose run` gets the exit code.
         problems.retain(|problem| !matches!(problem.kind, ProblemKind::Failed | ProblemKind::Restarting));
@@ -142,11 +144,12 @@ fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: 
             // The condition of the node lists the job.
             ProblemKind::Disconnected | ProblemKind::Starting => continue,
         };
-        let (mut text, mut commands) = failed_run.unwrap_or_else(|| (cause(problem, &explanation.message), explanation.commands.clone()));
+        let (mut text, mut commands) =
+            failed_run.unwrap_or_else(|| (cause(state, &details, problem, &explanation.message), explanation.commands.clone()));
         // A job has one condition of each kind, which must not hide the group that this one needs.
         let needed = if job.job_type.is_batch() { BTreeSet::new() } else { needed_groups(job, &problem.group) };
         if let Some((root, of_root)) = problems.iter().zip(&explanations).find(|(other, _)| needed.contains(&other.group)) {
-            text = format!("{}; it is needed by {text}", cause(root, &of_root.message));
+            text = format!("{}; it is needed by {text}", cause(state, &details, root, &of_root.message));
             commands = [of_root.commands.clone(), commands].concat();
         }
         if commands.is_empty() {
@@ -160,8 +163,16 @@ fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: 
     }
 }
 
-pub(super) fn cause(problem: &JobProblem, message: &str) -> String {
-    let group = if problem.group.is_empty() { String::new() } else { format!("{}: ", problem.group) };
+/// Describes one of the job's problems. It names the affected nodes if one of them has a site.
+pub(super) fn cause(state: &State, details: &ConditionDetails, problem: &JobProblem, message: &str) -> String {
+    let nodes: Vec<_> = details.nodes_with(problem).into_iter().filter_map(|id| state.node(id)).collect();
+    let group = if nodes.iter().any(|node| node.site().is_some()) {
+        format!("{} on {}: ", problem.group, short_list(nodes.iter().map(|node| site_and_name(node)).collect()))
+    } else if problem.group.is_empty() {
+        String::new()
+    } else {
+        format!("{}: ", problem.group)
+    };
     let count = if problem.count > 1 { format!("{} instances ", problem.count) } else { String::new() };
     format!("{group}{count}{message}")
 }

@@ -118,7 +118,8 @@ fn likely_cause(causes: &[&Condition], state: &State, job: &Job, routed: RoutedS
         return Some(format!("the group {:?} has the count 0", &*routed.group.name));
     }
     let needed = state.needed_jobs(&job.key);
-    let problems = state.condition(job, now).problems;
+    let details = state.condition_details(job, now);
+    let problems = &details.condition.problems;
     let is_cause = |condition: &&Condition| match condition.kind {
         // A node whose instances were replaced long ago explains nothing.
         ConditionKind::NodeDown => condition.jobs.contains(&job.key) && (condition.since.is_none() || !problems.is_empty()),
@@ -126,8 +127,8 @@ fn likely_cause(causes: &[&Condition], state: &State, job: &Job, routed: RoutedS
     };
     let own_problem = || {
         let (problem, explanation) =
-            problems.iter().zip(state.explain(job, &problems, now)).find(|(problem, _)| !problem.group.is_empty())?;
-        Some(jobs::cause(problem, &explanation.message))
+            problems.iter().zip(state.explain(job, problems, now)).find(|(problem, _)| !problem.group.is_empty())?;
+        Some(jobs::cause(state, &details, problem, &explanation.message))
     };
     // The task has survived the kill, so anything that still fails is more likely.
     let is_kill = |condition: &&Condition| {

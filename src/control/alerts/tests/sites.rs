@@ -33,6 +33,42 @@ fn a_node_that_is_down_is_named_with_its_site() {
 }
 
 #[test]
+fn the_cause_of_a_problem_names_the_sites_that_have_it() {
+    let mut state = State::default();
+    let job = state.register(fixtures::job("shop", JobType::System, 1), at(0));
+    let running = TaskState { state: TaskRunState::Running, started_at: Some(at(0)), ..TaskState::default() };
+    let crashing = TaskState { restarts: 2, events: exited("exit_code", "3"), ..TaskState::default() };
+    for (number, site, task) in [(1, "north", crashing.clone()), (2, "east", running), (3, "south", crashing)] {
+        let mut node = fixtures::node(number);
+        node.meta.insert(SITE_KEY.into(), site.into());
+        state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: at(0) });
+        state.execute(fixtures::placing(&job, NodeId(number), 0, 1, number * 100));
+        let update = AllocationUpdate {
+            id: state.allocations_on_node(NodeId(number)).next().unwrap().id,
+            client_status: AllocClientStatus::Running,
+            client_description: "".into(),
+            task_states: [("main".into(), task)].into_iter().collect(),
+            health: None,
+            at: at(0),
+            endpoints: Endpoints::default(),
+            outputs: Default::default(),
+        };
+        state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: at(0) });
+    }
+    assert_eq!(
+        condition_of_kind(&state, ConditionKind::RestartLoop).cause,
+        "web on node node-1 of site north, node node-3 of site south: 2 instances restarted 2 times: it ended with exit code 3"
+    );
+}
+
+#[test]
+fn the_cause_of_a_problem_names_no_node_without_a_site() {
+    let mut state = cluster(&["shop"]);
+    crash(&mut state, "shop", 2);
+    assert_eq!(condition_of_kind(&state, ConditionKind::RestartLoop).cause, "web: restarted 2 times: it ended with exit code 3");
+}
+
+#[test]
 fn a_reverted_setting_names_the_restart_of_its_site() {
     let path = "nomad/sites/north/shop";
     let mut state = site();

@@ -10,7 +10,7 @@ use super::VisibleState;
 use crate::jobs;
 use pannier_model::fit::Usage;
 use pannier_model::verdict::Verdict;
-use pannier_model::{Allocation, Job, Node};
+use pannier_model::{Allocation, Job, JobType, Node};
 use pannier_state::FoundInstance;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation as api;
@@ -55,6 +55,12 @@ impl VisibleState {
 
     pub fn job_condition(&self, job: &Job) -> JobCondition {
         crate::jobs::condition::of(&self.state, job)
+    }
+
+    /// The instances of a system job on silent nodes that its condition does not count.
+    #[doc(hidden)]
+    pub fn unknown_instances(&self, job: &Job) -> u32 {
+        if job.job_type == JobType::System { self.state.condition_details(job, Timestamp::now()).unknown } else { 0 }
     }
 
     /// The job without its passwords, unless the principal may submit it.

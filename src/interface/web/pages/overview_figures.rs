@@ -56,7 +56,7 @@ fn of_jobs(state: &VisibleState, conditions: &[Condition]) -> Markup {
     let mut failing_jobs = with_failed_runs(conditions);
     let mut active_jobs = failing_jobs.clone();
     let mut all_jobs = failing_jobs.clone();
-    let [mut running, mut wanted, mut canaries] = [0_u64; 3];
+    let [mut running, mut wanted, mut canaries, mut unknown] = [0_u64; 4];
     for job in without_earlier_runs(state) {
         let condition = state.job_condition(job);
         let fails = is_failing(&condition.status)
@@ -73,6 +73,7 @@ fn of_jobs(state: &VisibleState, conditions: &[Condition]) -> Markup {
         running += u64::from(condition.running_without_canaries());
         wanted += u64::from(condition.wanted.saturating_sub(condition.complete));
         canaries += u64::from(condition.canaries);
+        unknown += u64::from(state.unknown_instances(job));
     }
     let jobs = active_jobs.len();
     let failing = failing_jobs.len();
@@ -83,13 +84,14 @@ fn of_jobs(state: &VisibleState, conditions: &[Condition]) -> Markup {
         html! { (idle) " idle or ended" }
     };
     let of_instances = html! {
-        @if running < wanted { (wanted - running) " failing or starting" }
+        @if running < wanted { (wanted - running) " failing or starting" @if unknown > 0 { ", " (unknown) " unknown" } }
+        @else if unknown > 0 { (unknown) " unknown" }
         @else if canaries > 0 { "and " (canaries) " as canary" }
         @else { "none is missing" }
     };
     html! {
         (figure("Jobs", &(jobs - failing), &format!("of {jobs} healthy"), &of_jobs))
-        (figure("Instances", &running, &format!("of {wanted} healthy"), &of_instances))
+        (figure("Instances", &running, &format!("of {} healthy", wanted + unknown), &of_instances))
     }
 }
 

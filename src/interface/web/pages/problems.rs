@@ -6,8 +6,8 @@ use super::alerts;
 use crate::components::{self, Severity};
 use crate::page_context::PageContext;
 use pannier_auth::{Capability, Resource};
-use pannier_model::JobKey;
 use pannier_model::condition::ConditionKind;
+use pannier_model::{JobKey, JobType};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::alert::{AffectedJob, Condition};
 use pannier_wire::types::job::JobCondition;
@@ -175,6 +175,17 @@ fn effects(context: &PageContext, cause: &Condition, all: &[Condition]) -> Marku
     for affected in &cause.jobs {
         let key = JobKey::new(affected.namespace.as_str(), affected.id.as_str());
         let Some(job) = state.job_for(Capability::ListJobs, &key) else { continue };
+        // Such a job has an instance for each node, so its state on the others says nothing about this one.
+        if matches!(job.job_type, JobType::System | JobType::SysBatch) {
+            troubled.push(html! {
+                li {
+                    span { (components::job_name(&key)) }
+                    (Severity::Attention.label("unknown"))
+                    p class="sentence" { "It may still run on this node. No other node takes over its work there." }
+                }
+            });
+            continue;
+        }
         let condition = state.job_condition(job);
         let problem = condition.problems.first();
         let row = html! {
