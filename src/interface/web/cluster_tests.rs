@@ -114,7 +114,7 @@ async fn the_instance_of_a_system_job_on_a_node_that_is_down_is_unknown() {
     state.report(silent, AllocClientStatus::Unknown, at);
     let page = text(&state, "/ui/").await;
     assert_in_order(&page, &["What it affects", "till", "unknown It may still run on this node", "Instances 1 of 2 healthy 1 unknown"]);
-    assert!(!page.contains("No longer depends"), "{page}");
+    assert!(!page.contains("Has no instances"), "{page}");
 }
 
 #[tokio::test]

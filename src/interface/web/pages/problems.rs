@@ -193,7 +193,7 @@ fn effects(context: &PageContext, cause: &Condition, all: &[Condition]) -> Marku
                 span { (components::job_name(&key)) }
                 (crate::pages::jobs::facts::status(state, job, &condition))
                 @if let Some(problem) = problem { p class="sentence" { (problem.message) } }
-                @else { span class="quiet" { @if is_down { "No longer depends on this node" } @else { "Has instances on this node" } } }
+                @else { span class="quiet" { @if is_down { "Has no instances on this node" } @else { "Has instances on this node" } } }
             }
         };
         let rows: &mut Vec<Markup> = if problem.is_some() { &mut troubled } else { &mut well };
