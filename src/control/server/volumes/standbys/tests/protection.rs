@@ -180,7 +180,8 @@ fn a_restored_volume_is_named_as_the_reason_why_its_set_cannot_fail_over() {
     site.update_status();
     assert_eq!(site.standby().problem, None);
 
-    site.state.must(Write::put(Volume { copy: 1, ..Volume::clone(site.volume()) }).into());
+    // A restore gives the volume a generation that the copy does not have.
+    site.copy(STANDBY).volumes[0].1 += 1;
     let backups = Backups::new(BackupSubject::Volume(DATA), "".into(), "".into(), site.now);
     site.state.must(Write::put(Backups { restored_at: Some(site.now), ..backups }).into());
     site.copy(STANDBY).age = MINUTE / 12;
