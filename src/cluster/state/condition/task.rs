@@ -101,7 +101,11 @@ pub(crate) fn cause(state: &TaskState, job: Option<&Job>) -> Option<String> {
     if let Some(message) = detail(EXIT_MESSAGE_DETAIL) {
         return Some(message.to_owned());
     }
-    let setting = if job.is_some_and(Job::is_image_run) { "`MemoryMB`" } else { "`memory` in its `resources`" };
+    let (setting, advice_after_exit) = match job {
+        Some(job) if job.is_image_run() => ("`MemoryMB`", ""),
+        Some(job) if job.project().is_some() || job.one_off_of().is_some() => ("`mem_limit`", ""),
+        _ => ("`memory` in its `resources`", "; a program that is to end needs `type = \"batch\"`"),
+    };
     Some(match (detail("oom_killed"), detail("signal"), detail("exit_code")) {
         (Some("true"), ..) => match MemoryLimit::of(event) {
             Some(MemoryLimit::Task) => format!("it was killed because it used more memory than its limit; raise {setting}"),
@@ -111,7 +115,7 @@ pub(crate) fn cause(state: &TaskState, job: Option<&Job>) -> Option<String> {
             None => format!("it was killed for lack of memory; raise {setting}, unless its node is short of memory"),
         },
         (_, Some(signal), _) if signal != "0" => format!("it was ended by signal {signal}"),
-        (.., Some("0")) => "it ended by itself with exit code 0; a program that is to end needs `type = \"batch\"`".to_owned(),
+        (.., Some("0")) => format!("it ended by itself with exit code 0{advice_after_exit}"),
         (.., Some(code)) => format!("it ended with exit code {code}"),
         _ => event.message.to_string(),
     })

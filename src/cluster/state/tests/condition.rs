@@ -231,6 +231,20 @@ fn the_run_of_an_image_names_its_own_memory_setting() {
 }
 
 #[test]
+fn only_a_job_file_gets_advice_about_job_files() {
+    let file = fixtures::job("shop", JobType::Service, 1);
+    let mut project = file.clone();
+    project.meta.insert(pannier_model::project::PROJECT_KEY.into(), "shop".into());
+    let cause = |job: &pannier_model::Job, detail: (&str, &str)| {
+        let task = TaskState { state: TaskRunState::Pending, events: vec![event("Terminated", &[detail])], ..TaskState::default() };
+        crate::condition::cause(&task, Some(job)).unwrap()
+    };
+    assert!(cause(&file, ("exit_code", "0")).contains("`type = \"batch\"`"));
+    assert_eq!(cause(&project, ("exit_code", "0")), "it ended by itself with exit code 0");
+    assert!(cause(&project, ("oom_killed", "true")).contains("raise `mem_limit`"));
+}
+
+#[test]
 fn a_failed_scheduled_run_is_not_called_final() {
     let (mut state, ids) = state(JobType::Service);
     let events = vec![event(node_schedule::RUN_FAILED, &[]), node_schedule::waiting_event(Timestamp(1), Timestamp(1), "m")];

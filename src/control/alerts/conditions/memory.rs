@@ -60,11 +60,33 @@ fn process_killed(state: &State, job: &Job, now: Timestamp) -> Option<Condition>
         })?;
         let advice = match MemoryLimit::of(event) {
             Some(MemoryLimit::Node) => format!("node {} had none left for tasks; move work away, or add memory", row.node_name),
-            _ => format!("raise `memory` in the `resources` of the task {:?}", &**task),
+            _ => advice_for_limit(job, task),
         };
         let cause = format!("{}: {}; {advice}", row.group, event.message);
         let commands = [job_command("status -stats", &job.key)];
         let condition = about_job(ConditionKind::ProcessKilled, &subject_of(job), "lost a process for lack of memory", &cause, &commands);
         Some(Condition { instance: Some((row.id, task.clone())), since: Some(event.time), ..condition })
     })
+}
+
+fn advice_for_limit(job: &Job, task: &str) -> String {
+    if job.project().is_some() || job.one_off_of().is_some() {
+        "raise its `mem_limit`".to_owned()
+    } else {
+        format!("raise `memory` in the `resources` of the task {task:?}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::advice_for_limit;
+    use pannier_model::project::PROJECT_KEY;
+    use pannier_model::{JobType, fixtures};
+
+    #[test]
+    fn a_compose_service_is_told_its_own_memory_setting() {
+        let mut job = fixtures::job("shop", JobType::Service, 1);
+        job.meta.insert(PROJECT_KEY.into(), "shop".into());
+        assert_eq!(advice_for_limit(&job, "web"), "raise its `mem_limit`");
+    }
 }
