@@ -7,8 +7,9 @@ use super::observed::FRESH_FOR;
 use super::readiness::DOWNLOAD_VERDICT;
 use super::set::Situation;
 use super::{conversion, promotion, switch, takeover};
-use pannier_model::Text;
+use pannier_model::node::NodeEventKind;
 use pannier_model::standby::{BOOT_TIME, FailoverMode, Readiness, Standby, StandbyNode, SwitchPhase, UNPROTECTED_PRECISION, has_keeper};
+use pannier_model::{NodeId, Text};
 use pannier_state::explanation::namespace_flag;
 use pannier_util::go_duration;
 
@@ -220,8 +221,15 @@ fn of_blocked_leases(situation: &Situation<'_>) -> Option<String> {
     if !seen.is_asking || set.standby.waives_lease() {
         return None;
     }
-    let name = situation.name_of(*seen.standbys.keys().find(|node| seen.unreachable.contains(node))?);
+    let name =
+        situation.name_of(*seen.standbys.keys().find(|node| seen.unreachable.contains(node) && !has_just_returned(situation, **node))?);
     Some(format!("its node gets no UDP answers from {name}, so its tasks would stop without a leader; check the firewalls between them"))
+}
+
+/// The primary also counts the answers that it has missed while the standby was down, until the first new one arrives.
+fn has_just_returned(situation: &Situation<'_>, standby: NodeId) -> bool {
+    let Some(node) = situation.state.node(standby) else { return false };
+    node.events.iter().any(|event| event.kind == NodeEventKind::Registered && situation.now.waited_since(event.at) < FIRST_REPORT)
 }
 
 fn of_blocked_copies(situation: &Situation<'_>) -> Option<String> {

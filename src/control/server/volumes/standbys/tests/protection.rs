@@ -5,6 +5,7 @@ use super::super::takeover::Step;
 use super::super::{assignment, conversion, node_choice};
 use super::fixture::{DATA, MINUTE, PRIMARY, SPARE, STANDBY, Site, register_node};
 use pannier_model::download::DownloadStatus;
+use pannier_model::node::{NodeEvent, NodeEventKind};
 use pannier_model::standby::{CopyDefect, FailoverMode, KEEPER_ATTRIBUTE, LossEnd, Readiness, TakeoverKind};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{Eligibility, Job, MebiBytes, NodeId, NodeStatus, Volume, VolumeId};
@@ -158,6 +159,30 @@ fn a_volume_without_the_block_returns_to_a_directory_on_an_upgraded_node() {
 
     register_node(&mut site.state, PRIMARY, |node| _ = node.attributes.remove(KEEPER_ATTRIBUTE));
     assert!(conversion(&site).is_none());
+}
+
+#[test]
+fn no_firewall_is_blamed_for_a_standby_that_has_just_returned() {
+    let mut site = Site::new();
+    let at = site.now;
+    site.state.must(Command::SetNodeStatus {
+        node: STANDBY,
+        status: NodeStatus::Down,
+        description: "".into(),
+        evaluations: Vec::new(),
+        at,
+        event: None,
+    });
+    register_node(&mut site.state, STANDBY, |node| node.events = vec![NodeEvent { kind: NodeEventKind::Registered, at, index: 0 }]);
+    site.finish_downloads(&DownloadStatus::Complete);
+    site.seen.unreachable = vec![STANDBY];
+    site.update_status();
+    assert_eq!(site.standby().problem, None);
+
+    site.now = at + MINUTE;
+    site.update_status();
+    let problem = site.standby().problem.clone().unwrap();
+    assert!(problem.contains("no UDP answers"), "{problem}");
 }
 
 #[test]
