@@ -52,6 +52,7 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     picture(&mut browser, pictures().as_deref(), "compose");
     check(&mut browser, &agent.address());
     send(&mut browser, ".plan form", &json!({}));
+    assert_eq!(browser.evaluate("document.querySelector('p.done') === null"), true, "the release may still fail");
     agent.wait_count("shop", "running", 2);
     wait_for_release(&agent, "succeeded");
     assert_eq!(inside("web", "echo $PASSWORD"), "first key\n");

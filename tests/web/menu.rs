@@ -1,4 +1,4 @@
-//! The menu folds away the pages of unused features.
+//! The menu folds away rarely needed pages, and those of unused features.
 
 use pannier_kit::TestAgent;
 
@@ -19,6 +19,7 @@ fn an_entry_is_folded_until_its_feature_is_used_or_its_page_is_open() {
     agent.cli_ok(&["namespace", "apply", "team"]);
     browser.wait("the entry, without a reload", &shows("Namespaces"));
 
+    assert_eq!(browser.evaluate(&shows("Servers")), false);
     assert_eq!(browser.evaluate(&shows("Services")), false);
     browser.evaluate("document.querySelector('#more summary').click()");
     assert_eq!(browser.evaluate(&shows("Services")), true);
@@ -26,6 +27,8 @@ fn an_entry_is_folded_until_its_feature_is_used_or_its_page_is_open() {
     browser.follow("document.querySelector('#more a[href=\"/ui/services\"]').click()");
     assert_eq!(browser.evaluate(&shows("Services")), true);
     assert_eq!(browser.evaluate(&shows("Routes")), false);
+    assert_eq!(browser.evaluate(&shows("Jobs")), false);
+    assert_eq!(browser.evaluate(&shows("Projects")), true);
 
     // The shortcut of a folded entry works.
     browser.press("g");

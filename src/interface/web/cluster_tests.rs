@@ -11,12 +11,15 @@ use tower::ServiceExt as _;
 
 use super::{ApiHandler, Site, Viewer, test_states};
 use pannier_auth::Principal;
+use pannier_model::container::ONE_OFF_KEY;
 use pannier_model::endpoint::Endpoints;
 use pannier_model::namespace::Namespace;
 use pannier_model::node::NodeEventKind;
+use pannier_model::project::PROJECT_KEY;
+use pannier_model::project_release::{ProjectRelease, ReleaseCause, ReleasePhase};
 use pannier_model::task_event::EventBody;
 use pannier_model::{
-    AllocClientStatus, AllocationUpdate, JobKey, JobType, NodeId, NodeStatus, TaskEvent, TaskState, TaskStates, event_kind, fixtures,
+    AllocClientStatus, AllocationUpdate, Job, JobKey, JobType, NodeId, NodeStatus, TaskEvent, TaskState, TaskStates, event_kind, fixtures,
 };
 use pannier_state::objects::Write;
 use pannier_state::{Command, State, Store};
@@ -152,18 +155,48 @@ async fn folded(principal: Principal, state: &State, path: &str) -> String {
 
 #[tokio::test]
 async fn the_menu_folds_away_what_is_unused_except_for_the_current_page() {
-    let unused = "Projects Sources Services Routes Volumes Variables Sites Topology Audit Namespaces Access";
+    let unused = "Jobs Sources Services Routes Volumes Variables Sites Topology Servers Audit Namespaces Access";
     assert_eq!(folded(Principal::Root, &State::default(), "/ui/docs").await, unused);
     assert_eq!(folded(Principal::Root, &State::default(), "/ui/services").await, unused.replace("Services ", ""));
 
     let mut state = test_states::small("web");
     state.add_node(2, Timestamp(1));
     state.must(Write::put(Namespace { name: "team".into(), ..Namespace::default() }).into());
-    assert_eq!(folded(Principal::Root, &state, "/ui/docs").await, "Sources Routes Volumes Sites Audit Access");
+    // The entry of the jobs stays, because it counts a failing one.
+    assert_eq!(folded(Principal::Root, &state, "/ui/docs").await, "Sources Services Routes Volumes Sites Topology Servers Audit Access");
 
     // The project is in a namespace that this viewer may not read.
+    state.register(Job { key: JobKey::new("team", "bank"), ..fixtures::job("bank", JobType::Service, 0) }, Timestamp(1));
     let limited = Principal::with_rules(r#"namespace "team" { policy = "read" }"#).unwrap();
     assert_in_order(&folded(limited, &state, "/ui/docs").await, &["Projects"]);
+}
+
+#[tokio::test]
+async fn the_menu_shows_the_jobs_if_one_belongs_to_no_project() {
+    let mut state = State::default();
+    for (id, job_type, key) in [("shop", JobType::Service, PROJECT_KEY), ("shop-run-1", JobType::Batch, ONE_OFF_KEY)] {
+        let mut job = fixtures::job(id, job_type, 0);
+        job.meta.insert(key.into(), "shop".into());
+        state.register(job, Timestamp(1));
+    }
+    let names = folded(Principal::Root, &state, "/ui/docs").await;
+    assert!(names.starts_with("Jobs Sources"), "{names}");
+
+    state.register(fixtures::job("mail", JobType::Service, 0), Timestamp(1));
+    let names = folded(Principal::Root, &state, "/ui/docs").await;
+    assert!(names.starts_with("Sources"), "{names}");
+}
+
+#[tokio::test]
+async fn the_overview_lists_the_deployment_of_a_failed_release_as_failed() {
+    let key = JobKey::new("default", "web");
+    for (phase, outcome) in [(ReleasePhase::RollingOut, "1 of 2 updated"), (ReleasePhase::RolledBack, "failed")] {
+        let mut state = test_states::small("web");
+        let jobs = [("web".into(), 0)].into();
+        let release = ProjectRelease { jobs, phase, ..ProjectRelease::new(key.clone(), 1, ReleaseCause::Image, Timestamp(1)) };
+        state.must(Write::put(release).into());
+        assert_in_order(&text(&state, "/ui/").await, &["Recent deployments", &format!("web release 1 {outcome}")]);
+    }
 }
 
 #[tokio::test]

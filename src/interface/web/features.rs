@@ -10,38 +10,41 @@ use pannier_wire::types::namespace::Namespace;
 pub enum Feature {
     /// Every cluster has it.
     Core,
+    /// Few people need the page in their daily work.
+    Rare,
     Projects,
+    /// Work that belongs to no Compose project.
+    Jobs,
     Sources,
-    Services,
     Routes,
     Volumes,
     Variables,
     Sites,
-    SeveralNodes,
     Namespaces,
-    Tokens,
 }
 
 impl Feature {
     /// Whether the state has an object of the feature. Every page asks this, so each search ends at the first object.
     pub fn is_used(self, context: &PageContext) -> bool {
         let visible = &context.state;
-        // `VisibleState` describes all sources and routes at once, which takes too long, and it has no tokens.
+        // `VisibleState` describes all sources and routes at once, which takes too long.
         let whole = || context.site.store.load();
         match self {
             Self::Core => true,
-            Self::Projects => visible.jobs_for(Capability::ReadJob).any(|job| job.project().is_some()),
+            Self::Rare => false,
+            // A cluster without any work offers the projects.
+            Self::Projects => !Self::Jobs.is_used(context) || visible.jobs_for(Capability::ReadJob).any(|job| job.project().is_some()),
+            Self::Jobs => {
+                visible.jobs().any(|job| job.project().is_none() && job.one_off_of().is_none()) || visible.batches().next().is_some()
+            }
             Self::Sources => {
                 whole().objects::<Source>().any(|source| visible.allows(Capability::SourceRead, Resource::Namespace(&source.namespace)))
             }
-            Self::Services => visible.service_names().next().is_some(),
             Self::Routes => whole().routed_jobs().any(|job| visible.job(&job.key).is_some()),
             Self::Volumes => visible.volumes().next().is_some() || visible.volume_copies().next().is_some(),
             Self::Variables => visible.variables("").next().is_some(),
             Self::Sites => visible.has_sites(),
-            Self::SeveralNodes => visible.nodes().nth(1).is_some(),
             Self::Namespaces => visible.objects::<Namespace>().keys().any(|name| name != "default") || !visible.quotas().is_empty(),
-            Self::Tokens => whole().tokens().next().is_some(),
         }
     }
 }

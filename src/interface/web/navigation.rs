@@ -1,6 +1,6 @@
 //! The side navigation: namespace, search, the pages in groups with counts of what fails, and the viewer.
 //!
-//! The pages of features that the cluster does not use are folded away below the others.
+//! Pages that are rarely needed, and those of features that the cluster does not use, are folded away below the others.
 
 use maud::{Markup, html};
 
@@ -45,9 +45,9 @@ const GROUPS: [&[Place]; 5] = [
     ],
     &[
         place(projects::ADDRESS, "Projects", "w", ReadJob, Feature::Projects, "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3"),
-        place(JOBS, "Jobs", "j", ReadJob, Feature::Core, "M2.5 5.5h8v8h-8zM5.5 2.5h8v8"),
+        place(JOBS, "Jobs", "j", ReadJob, Feature::Jobs, "M2.5 5.5h8v8h-8zM5.5 2.5h8v8"),
         place(sources::ADDRESS, "Sources", "d", SourceRead, Feature::Sources, "M4.5 2v8.5M3 12a1.5 1.5 0 1 0 3 0 1.5 1.5 0 0 0-3 0M10 4a1.5 1.5 0 1 0 3 0 1.5 1.5 0 0 0-3 0M11.5 5.5c0 3-7 1.5-7 5"),
-        place("/ui/services", "Services", "p", ReadJob, Feature::Services, "M8 2l5.2 3v6L8 14l-5.2-3V5zM6.5 8a1.5 1.5 0 1 0 3 0 1.5 1.5 0 0 0-3 0"),
+        place("/ui/services", "Services", "p", ReadJob, Feature::Rare, "M8 2l5.2 3v6L8 14l-5.2-3V5zM6.5 8a1.5 1.5 0 1 0 3 0 1.5 1.5 0 0 0-3 0"),
         place(ingress::ADDRESS, "Routes", "i", ReadJob, Feature::Routes, "M2 8h4l3-4h5M6 8l3 4h5M12.3 2.3 14 4l-1.7 1.7M12.3 10.3 14 12l-1.7 1.7"),
         place(volumes::ADDRESS, "Volumes", "r", HostVolumeRead, Feature::Volumes, "M3 4.2c0-2.4 10-2.4 10 0s-10 2.4-10 0v7.6c0 2.4 10 2.4 10 0V4.2"),
         place("/ui/variables", "Variables", "v", VariablesList, Feature::Variables, "M5 2.5H3v11h2M11 2.5h2v11h-2M6.2 6.7h3.6M6.2 9.5h3.6"),
@@ -55,14 +55,14 @@ const GROUPS: [&[Place]; 5] = [
     &[
         place(sites::ADDRESS, "Sites", "f", NodeRead, Feature::Sites, "M2.5 7 8 2.5 13.5 7v6.5h-11zM6.5 13.5v-4h3v4"),
         place(nodes::ADDRESS, "Nodes", "c", NodeRead, Feature::Core, "M2 4.5h12v7H2zM4.5 8h3M11.3 8h.2"),
-        place("/ui/topology", "Topology", "t", NodeRead, Feature::SeveralNodes, "M2.5 2.5h4v4h-4zM9.5 2.5h4v4h-4zM2.5 9.5h4v4h-4zM9.5 9.5h4v4h-4z"),
-        place("/ui/servers", "Servers", "s", OperatorRead, Feature::Core, "M6.2 2h3.6v3.6H6.2zM2 10h3.6v3.6H2zM10.4 10H14v3.6h-3.6zM7 5.6 4.3 10M9 5.6l2.7 4.4M5.6 12h4.8"),
+        place("/ui/topology", "Topology", "t", NodeRead, Feature::Rare, "M2.5 2.5h4v4h-4zM9.5 2.5h4v4h-4zM2.5 9.5h4v4h-4zM9.5 9.5h4v4h-4z"),
+        place("/ui/servers", "Servers", "s", OperatorRead, Feature::Rare, "M6.2 2h3.6v3.6H6.2zM2 10h3.6v3.6H2zM10.4 10H14v3.6h-3.6zM7 5.6 4.3 10M9 5.6l2.7 4.4M5.6 12h4.8"),
     ],
     &[
         place(events::ADDRESS, "Events", "e", ReadJob, Feature::Core, "M2.5 4h.5M6 4h7.5M2.5 8h.5M6 8h5M2.5 12h.5M6 12h6.5"),
-        place(audit::ADDRESS, "Audit", "u", AuditRead, Feature::Tokens, "M8 2l5 2v4c0 3-2 5-5 6-3-1-5-3-5-6V4zM6 8l1.5 1.5L10 6.5"),
+        place(audit::ADDRESS, "Audit", "u", AuditRead, Feature::Rare, "M8 2l5 2v4c0 3-2 5-5 6-3-1-5-3-5-6V4zM6 8l1.5 1.5L10 6.5"),
         place(namespaces::ADDRESS, "Namespaces", "n", ANY_VIEWER, Feature::Namespaces, "M2 3.5h4.5L8 5.5h6v7H2z"),
-        place(crate::pages::acl::TOKENS, "Access", "a", AclManage, Feature::Tokens, "M2 8a2.6 2.6 0 1 0 5.2 0A2.6 2.6 0 0 0 2 8M7.2 8H14v2.6M11.3 8v1.8"),
+        place(crate::pages::acl::TOKENS, "Access", "a", AclManage, Feature::Rare, "M2 8a2.6 2.6 0 1 0 5.2 0A2.6 2.6 0 0 0 2 8M7.2 8H14v2.6M11.3 8v1.8"),
     ],
     &[place("/ui/docs", "Manual", "m", ANY_VIEWER, Feature::Core, "M3.5 2.5h9v11h-9zM6 2.5v11M8.3 5.5h2")],
 ];
@@ -93,13 +93,13 @@ struct Menu {
 }
 
 impl Menu {
-    /// The entry with the address `current` is never folded.
-    fn of(context: &PageContext, current: &str) -> Self {
+    /// An entry is never folded if `stays` is true for its address.
+    fn of(context: &PageContext, stays: impl Fn(&str) -> bool) -> Self {
         let mut menu = Self { groups: Vec::new(), folded: Vec::new() };
         for group in GROUPS {
             let allowed = group.iter().filter(|place| place.is_allowed(context));
             let (shown, folded): (Vec<&Place>, Vec<&Place>) =
-                allowed.partition(|place| place.address == current || place.feature.is_used(context));
+                allowed.partition(|place| stays(place.address) || place.feature.is_used(context));
             if !shown.is_empty() {
                 menu.groups.push(shown);
             }
@@ -143,7 +143,7 @@ pub fn render(context: &PageContext, current: &str) -> Markup {
             }
         }
     };
-    let menu = Menu::of(context, current);
+    let menu = Menu::of(context, |address| address == current || count(address).is_some());
     html! {
         header class="side" {
             div {

@@ -211,6 +211,12 @@ async fn only_a_project_with_one_file_is_edited() {
 }
 
 #[tokio::test]
+async fn only_the_failure_of_a_release_is_called_its_cause() {
+    let (_, page) = get(&usual(), "/ui/projects/web@default/releases/2").await;
+    assert_eq!(page.matches("Cause").count(), 1, "{page}");
+}
+
+#[tokio::test]
 async fn services_have_the_addresses_of_their_instances() {
     let (_, page) = get(&usual(), "/ui/services").await;
     assert!(page.contains("<h2>web</h2>") && page.contains("web:80"), "{page}");

@@ -30,6 +30,8 @@ pub enum Outcome {
 }
 
 /// Messages by the name of the action. URLs contain only the name, so that a link cannot put its own text into a page.
+///
+/// A deployment or rollback of a project has none: its page shows the release, which may fail while the message stays.
 const DONE: &[(&str, &str)] = &[
     ("stop-job", "The job is being stopped."),
     ("purge-job", "The job was purged."),
@@ -60,9 +62,7 @@ const DONE: &[(&str, &str)] = &[
     ("close-host", "Visitors get the maintenance page."),
     ("open-host", "Visitors reach the site again."),
     ("set-project-variables", "The variables were stored. If a release from this form fails, the old values return."),
-    ("deploy-project", "The Compose file was accepted."),
     ("cancel-release", "The release was cancelled."),
-    ("roll-back-project", "The rollback has begun."),
     ("create-source", "The source was created."),
     ("undrain-node", "The node takes work again."),
     ("bring-back-node", "The node takes work again, and the load is evened out."),

@@ -48,7 +48,7 @@ fn content(context: &PageContext, conditions: &[Condition], usage: Option<&Usage
         (overview_figures::figures(context, conditions, usage.unwrap_or(&Usage::default())))
         @if let Some(usage) = usage { (charts(context, usage, range)) }
         (jobs)
-        div class="split" { (overview_figures::recent_deployments(state)) (overview_figures::recent_backups(state)) }
+        div class="split" { (overview_figures::recent_deployments(context)) (overview_figures::recent_backups(state)) }
     }
 }
 

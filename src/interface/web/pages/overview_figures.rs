@@ -14,7 +14,8 @@ use crate::page_context::PageContext;
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
 use pannier_model::condition::ConditionKind;
-use pannier_model::{DeploymentStatus, NodeStatus};
+use pannier_model::project_release::ReleasePhase;
+use pannier_model::{Deployment, DeploymentStatus, NodeStatus};
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::alert::Condition;
@@ -138,14 +139,27 @@ fn of_certificates(state: &VisibleState) -> Markup {
     html! { @if !routes.is_empty() { (figure("Certificates", &valid().count(), &format!("of {} valid", routes.len()), &note)) } }
 }
 
-pub fn recent_deployments(state: &VisibleState) -> Markup {
+/// Whether the deployment belongs to a release that has failed. Its own status does not tell: the rollback cancels it, or it has
+/// succeeded before the failure.
+fn is_of_failed_release(context: &PageContext, deployment: &Deployment) -> bool {
+    let key = &deployment.job.key;
+    let Some(number) = context.state.version_name(key, deployment.job.version).release() else { return false };
+    let whole = context.site.store.load();
+    let Some(project) = whole.job(key).and_then(|job| job.project_key()) else { return false };
+    let phase = whole.releases_of_project(&project).find(|release| release.number == number).map(|release| release.phase);
+    matches!(phase, Some(ReleasePhase::GoingBack | ReleasePhase::RolledBack | ReleasePhase::Failed))
+}
+
+pub fn recent_deployments(context: &PageContext) -> Markup {
+    let state = &context.state;
     let rows = html! {
         @for row in state.deployments_by_creation((Unbounded, Unbounded)).rev().take(MAX_RECENT) {
             @let (healthy, total) = row.groups.values().fold((0, 0), |sum, group| (sum.0 + group.healthy, sum.1 + group.desired_total));
             tr {
                 td { (components::job_name(&row.job.key)) span class="quiet" { " " (state.version_name(&row.job.key, row.job.version).short()) } }
                 td {
-                    @if row.status == DeploymentStatus::Running { (Severity::Busy.label(&format!("{healthy} of {total} updated"))) }
+                    @if is_of_failed_release(context, row) { (components::state("failed")) }
+                    @else if row.status == DeploymentStatus::Running { (Severity::Busy.label(&format!("{healthy} of {total} updated"))) }
                     @else { (components::state(row.status.name())) }
                 }
                 td class="number" { (components::time(row.modify_time)) }

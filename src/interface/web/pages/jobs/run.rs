@@ -167,13 +167,12 @@ pub async fn submit(context: PageContext, body: String) -> Response {
         Err(rejection) => return refused(&context, &rejection),
     };
     let is_compose = form.has("edit") || pannier_compose::is_compose_file(form.get("source"));
-    let (done, heading) =
-        if is_compose { ("deploy-project", "This file cannot be deployed") } else { ("run-job", "This job cannot be run") };
+    let (query, heading) = if is_compose { ("", "This file cannot be deployed") } else { ("?done=run-job", "This job cannot be run") };
     let outcome = match form.get("index") {
         "" if is_compose => Box::pin(projects::plan::render(&context, &form)).await,
         "" => plan(&context, &form).await,
         _ => match if is_compose { Box::pin(projects::plan::deploy(&context, &form)).await } else { run(&context, &form).await } {
-            Ok(address) => return Redirect::to(&format!("{address}?done={done}")).into_response(),
+            Ok(address) => return Redirect::to(&format!("{address}{query}")).into_response(),
             Err(rejection) => Err(rejection),
         },
     };

@@ -28,7 +28,7 @@ pub async fn render(context: &PageContext, key: &JobKey, number: u64) -> Result<
     let actions = html! { @if has_worked && !is_current { (roll_back(context, key, number)) } };
     let facts = [
         ("Project", html! { a href=(super::address(key)) { (key.id) } @if is_current { " runs this release" } }),
-        ("Cause", html! { (release.description) }),
+        ("Started by", html! { (release.description) }),
         ("Deployed", releases::origin(&release)),
         ("Compared with", earlier_number.map(|earlier| releases::link(key, earlier)).unwrap_or_default()),
     ];
