@@ -70,6 +70,11 @@ impl Watcher {
         let mut alerts = channel.record.alerts.clone();
         let mut ending = Vec::new();
         for alert in &mut alerts {
+            // The later rollback begins its own alert once this one has left the record. So an incident is resolved before the next opens.
+            if let Some(at) = later_rollback(alert, conditions, state) {
+                alert.end.get_or_insert_with(|| AlertEnd { at, note: "the next rollback".into() });
+                continue;
+            }
             match self.absent.get(&alert.condition.key()) {
                 None => alert.end = None,
                 Some(seen) if alert.end.is_none() && seen.lasted >= channel.wait / 2 => {
@@ -116,6 +121,19 @@ impl Watcher {
         let failure = channel.record.failure.clone().filter(|_| !alerts.is_empty());
         Some(AlertRecord { alerts, changed_at: now, sent: channel.record.sent.clone(), failure, deferred: channel.record.deferred.clone() })
     }
+}
+
+/// The time of the rollback that is listed in place of the alert's, if it has undone a later release or version.
+///
+/// Only rollbacks count, because each follows a new submission. Backups, runs and tasks fail again by themselves, so they stay one alert.
+fn later_rollback(alert: &Alert, conditions: &Conditions, state: &State) -> Option<Timestamp> {
+    let (Subject::Job(key), ConditionKind::RolledBack) = (&alert.condition.subject, alert.condition.kind) else { return None };
+    let since = conditions.get(&alert.condition.key())?.since?;
+    // Each phase and each retry of a project's rollback moves `since`, so the submission identifies its release.
+    let project = state.job(key).and_then(|job| job.project_key());
+    let release = project.and_then(|project| state.latest_release(&project));
+    let submitted_at = release.map_or(since, |release| release.submitted_at);
+    (alert.began_at < submitted_at && submitted_at <= since).then_some(since)
 }
 
 /// Whether the condition starts an alert in this channel.

@@ -185,6 +185,9 @@ fn a_rollback_of_a_project_holds_for_its_added_and_removed_schedules() {
         assert_eq!(states(&source), "shop reverted, shop-run-new reverted, shop-run-old reverted");
         assert!(source["Notes"].to_string().contains("back with release 3"), "{source}");
     }
+    let text = agent.cli_ok(&["source", "status", "site"]);
+    let (before_diff, _) = text.split_once("shop is reverted").expect("the job's section");
+    assert!(before_diff.contains("back with release 3"), "{text}");
     assert_eq!((stopped(), &latest()["Number"]), ([false, true], &json!(3)));
     assert_eq!(states(&sync_with(&agent, "site", "?force=true")), "shop synced, shop-run-new synced");
     assert_eq!(stopped(), [true, false]);

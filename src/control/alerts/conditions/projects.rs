@@ -2,8 +2,10 @@
 
 use super::jobs::{EVENT_SHOWN, name_of};
 use super::{Conditions, condition, failing_job};
+use pannier_model::actor::ActorKind;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::project_release::{ProjectRelease, ReleaseFailure, ReleasePhase, Rollback};
+use pannier_model::source::SourceJobState;
 use pannier_model::{Job, JobKey};
 use pannier_state::State;
 use pannier_state::explanation::project_command;
@@ -21,9 +23,23 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
             for job in &jobs {
                 found.all.remove(&(Subject::Job(job.key.clone()), condition.kind));
             }
-            found.add(condition);
+            let is_over = condition.kind == ConditionKind::RolledBack && is_withdrawn(state, release, &first.key);
+            if !is_over {
+                found.add(condition);
+            }
         }
     }
+}
+
+/// Whether the source that made the release has since found, at another commit, that the restored job is as its files describe it.
+/// That needs no release, which would otherwise end the condition.
+fn is_withdrawn(state: &State, release: &ProjectRelease, job: &JobKey) -> bool {
+    let Some(source) = state.source_of(job) else { return false };
+    let is_author = release.author.as_ref().is_some_and(|author| author.kind == ActorKind::Source && author.name == source.name);
+    let has_other_commit = source.status.applied.as_ref().is_some_and(|applied| release.commit.as_ref() != Some(&applied.id));
+    // Until the poll after the rollback, the record is synced with the index of the release itself.
+    let record = source.status.jobs.get(&job.id).filter(|record| record.job_index > release.create_index);
+    is_author && has_other_commit && record.is_some_and(|record| record.state == SourceJobState::Synced)
 }
 
 /// The running jobs, beginning with the main one. Empty if anything but a schedule was changed or stopped after the release.

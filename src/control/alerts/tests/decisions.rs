@@ -3,7 +3,10 @@
 use super::*;
 use crate::conditions::ServerObservation;
 use crate::{Failure, Message, Watcher, outbox};
+use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::alert::Silence;
+use pannier_model::project_release::{ProjectRelease, ReleasePhase, Rollback};
+use pannier_model::{Deployment, DeploymentId, DeploymentStatus, Plan};
 use pannier_state::objects::Write;
 
 /// Acts as the controller does, with one round each second.
@@ -283,4 +286,89 @@ fn messages_under_a_clock_that_was_ahead_do_not_count_for_the_limit() {
     leader.channel.record.sent.push(at(60_000_000));
     crash(&mut leader.state, "a", 2);
     assert_eq!(leader.run_until(50).len(), 1);
+}
+
+const PROJECT_ROLLED_BACK: &str = "Project shop was rolled back";
+
+/// Stores a failed release of the project `shop`, whose rollback has entered `phase` just now.
+fn undo_release(leader: &mut Leader, number: u64, submitted: u64, phase: ReleasePhase) {
+    let (_, failed) = super::projects::project();
+    let rollback = Some(Rollback { jobs: failed.jobs.clone(), spared: Default::default(), failure: None });
+    let release = ProjectRelease { number, phase, rollback, submitted_at: at(submitted), updated_at: at(leader.seconds), ..failed };
+    leader.state.must(Write::put(release).into());
+}
+
+fn leader_of_project(channel: AlertChannel) -> Leader {
+    let (state, _) = super::projects::project();
+    Leader { state, ..Leader::new(&[], channel) }
+}
+
+#[test]
+fn each_rolled_back_release_is_sent_once_also_by_a_new_leader() {
+    let mut leader = leader_of_project(channel());
+    for (number, start) in [(7, 1), (8, 21)] {
+        undo_release(&mut leader, number, start - 1, ReleasePhase::GoingBack);
+        assert_eq!(leader.run_until(start + 10), [format!("{start} {PROJECT_ROLLED_BACK}")]);
+        assert!(leader.last_text().contains(&format!("release {number} failed")));
+        leader.watcher = Watcher::default();
+        undo_release(&mut leader, number, start - 1, ReleasePhase::RolledBack);
+        assert!(leader.run_until(start + 20).is_empty());
+    }
+}
+
+#[test]
+fn the_incident_of_a_rollback_is_resolved_before_the_next_one_opens() {
+    let target = AlertTarget::Webhook { origin: "".into(), format: WebhookFormat::PagerDuty };
+    let mut leader = leader_of_project(AlertChannel { target, ..channel() });
+    let began_at = |leader: &Leader| leader.last.as_ref().unwrap().alerts[0].began_at;
+    undo_release(&mut leader, 7, 0, ReleasePhase::RolledBack);
+    assert_eq!(leader.run_until(20).len(), 1);
+    undo_release(&mut leader, 8, 15, ReleasePhase::RolledBack);
+    assert_eq!(leader.run_until(21), [format!("20 Resolved: {PROJECT_ROLLED_BACK}")]);
+    assert_eq!(began_at(&leader), at(1));
+    assert_eq!(leader.run_until(100), [format!("21 {PROJECT_ROLLED_BACK}")]);
+    assert_eq!(began_at(&leader), at(20));
+}
+
+#[test]
+fn a_rollback_that_could_not_be_sent_comes_before_the_next_one() {
+    let mut leader = leader_of_project(channel());
+    leader.is_reachable = false;
+    undo_release(&mut leader, 7, 0, ReleasePhase::RolledBack);
+    leader.run_until(20);
+    undo_release(&mut leader, 8, 15, ReleasePhase::RolledBack);
+    leader.run_until(30);
+    leader.is_reachable = true;
+    for (number, end) in [(7, 31), (8, 100)] {
+        assert_eq!(leader.run_until(end).len(), 1);
+        assert!(leader.last_text().contains(&format!("release {number} failed")));
+    }
+}
+
+#[test]
+fn each_automatic_revert_of_a_job_is_sent() {
+    for job_type in [JobType::Service, JobType::System] {
+        let mut leader = Leader::new(&[], channel());
+        for start in [1, 21] {
+            let good = fixtures::job("web", job_type, 1);
+            let bad = leader.state.register(Job { priority: 99, ..good.clone() }, at(start));
+            let deployment = Deployment {
+                id: DeploymentId(start.into()),
+                job: bad.reference(),
+                job_create_index: bad.create_index,
+                progress: None,
+                groups: Default::default(),
+                status: DeploymentStatus::Failed,
+                status_description: "Failed due to progress deadline".into(),
+                create_index: 0,
+                modify_index: 0,
+                create_time: at(start),
+                modify_time: at(start),
+            };
+            leader.state.execute(Plan { new_deployments: vec![deployment], ..Plan::default() });
+            let submitter = Some(Actor::from(ActorKind::AutoRevert).into());
+            leader.state.register(Job { submitter, ..good }, at(start));
+            assert_eq!(leader.run_until(start + 20), [format!("{start} Job web was rolled back")]);
+        }
+    }
 }

@@ -1,12 +1,14 @@
 //! Failed releases of Compose projects.
 
 use super::*;
+use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::project::PROJECT_KEY;
 use pannier_model::project_release::{Fault, ProjectRelease, ReleaseCause, ReleaseFailure, ReleasePhase, Rollback, ServiceFailure};
+use pannier_model::source::{AppliedCommit, GitReference, Source, SourceJob, SourceJobState, SourceOwner, SourceSettings, SourceStatus};
 use pannier_state::objects::Write;
 
 /// A project whose job works, and a failed release of it that is not stored yet.
-fn project() -> (State, ProjectRelease) {
+pub(super) fn project() -> (State, ProjectRelease) {
     let mut state = cluster(&[]);
     let meta = [(PROJECT_KEY.into(), "shop".into())].into();
     let job = state.register(Job { meta, ..fixtures::job("shop", JobType::Service, 1) }, at(0));
@@ -54,4 +56,57 @@ fn a_failed_release_is_listed_until_the_next_one() {
     assert_eq!(kinds_with(&mut state, &release, 7200), ["deployment-failed"]);
     let next = ProjectRelease::new(key("shop"), 3, ReleaseCause::Image, at(7200));
     assert!(kinds_with(&mut state, &next, 7200).is_empty());
+}
+
+/// The source `site`, which has applied this commit and has this record of the project's job.
+fn source(commit: &str, state: SourceJobState, job_index: u64) -> Source {
+    let settings = SourceSettings {
+        url: "".into(),
+        reference: GitReference::DefaultBranch,
+        path: "".into(),
+        variable_files: Vec::new(),
+        interval: Duration::ZERO,
+        credentials: None,
+        allowed_signers: "".into(),
+        corrects_drift: false,
+        prunes: false,
+        previews: None,
+        preview: None,
+    };
+    let applied = Some(AppliedCommit { id: commit.into(), subject: "".into(), author: "".into(), committed_at: at(0), applied_at: at(0) });
+    let jobs = [("shop".into(), SourceJob { job_index, state, ..SourceJob::default() })].into();
+    Source {
+        name: "site".into(),
+        namespace: "default".into(),
+        settings,
+        owner: SourceOwner::Root,
+        creator: None,
+        is_paused: false,
+        status: SourceStatus { applied, jobs, ..SourceStatus::default() },
+        create_index: 0,
+        modify_index: 0,
+    }
+}
+
+#[test]
+fn a_rollback_ends_when_its_source_is_synced_at_another_commit() {
+    use SourceJobState::{Reverted, Synced};
+    let (mut state, mut release) = project();
+    release.phase = ReleasePhase::RolledBack;
+    release.rollback = Some(Rollback { jobs: release.jobs.clone(), spared: Default::default(), failure: None });
+    release.author = Some(Actor { name: "site".into(), ..ActorKind::Source.into() }.into());
+    release.commit = Some("bad".into());
+    state.must(Write::put(release.clone()).into());
+    let index = state.latest_release(&key("shop")).unwrap().create_index;
+    let mut is_listed = |source: Source| {
+        state.must(Write::put(source).into());
+        kinds(&state, &Observations::default(), 60) == ["rolled-back"]
+    };
+    assert!(is_listed(source("unrelated", Synced, index)), "no poll has seen the rollback");
+    assert!(is_listed(source("unrelated", Reverted, index + 1)));
+    assert!(is_listed(source("bad", Synced, index + 1)));
+    assert!(!is_listed(source("revert", Synced, index + 1)));
+
+    release.author = None;
+    assert_eq!(kinds_with(&mut state, &release, 60), ["rolled-back"], "the release is not the source's");
 }

@@ -24,7 +24,8 @@ impl VisibleState {
         // When each alert began, and the channels that were told.
         let mut alerts: BTreeMap<ConditionKey, (Timestamp, Vec<String>)> = BTreeMap::new();
         for channel in self.state.objects::<AlertChannel>() {
-            for alert in &channel.record.alerts {
+            // An alert that has ended is about an earlier event than the condition with its key.
+            for alert in channel.record.alerts.iter().filter(|alert| alert.end.is_none()) {
                 let (_, names) = alerts.entry(alert.condition.key()).or_insert((alert.began_at, Vec::new()));
                 names.extend(alert.sent_at.map(|_| channel.name.to_string()));
             }

@@ -49,7 +49,7 @@ pub async fn render(session: &Session, jobs: &[JobListStub], finished_runs: Fini
         let conditions = session.client.conditions().await.unwrap_or_default();
         let of_jobs = problems_of(session, jobs, &conditions).await;
         // Causes come first: machines and volumes, then failing instances.
-        let last = [ConditionKind::ProcessKilled, ConditionKind::RouteFailing].map(ConditionKind::name);
+        let last = [ConditionKind::ProcessKilled, ConditionKind::RouteFailing, ConditionKind::RolledBack].map(ConditionKind::name);
         let (after, before): (Vec<_>, Vec<_>) = conditions.iter().cloned().partition(|row| last.contains(&row.kind.as_str()));
         ([other_problems(&before, session.style), of_jobs, other_problems(&after, session.style)], conditions)
     };
@@ -205,6 +205,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         OpenToLocalUsers,
         StartsFailing,
         SiteWaiting,
+        RolledBack,
     ]
     .map(ConditionKind::name);
     let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance, DataUnprotected].map(ConditionKind::name);
@@ -336,6 +337,13 @@ mod tests {
         assert!(is_shown("a", ""));
         assert!(is_shown(pannier_model::run::IMAGE_RUNS, "0a1b"));
         assert!(!is_shown("a", "0a1b"), "a single dispatch is listed as a job");
+    }
+
+    #[test]
+    fn a_rollback_is_a_problem_although_its_job_runs() {
+        let (title, cause) = ("Project shop was rolled back".to_owned(), "release 8 failed".to_owned());
+        let condition = Condition { kind: "rolled-back".into(), job_id: "shop".into(), title, cause, ..Default::default() };
+        assert_eq!(other_problems(&[condition], Style::PLAIN), "Project shop was rolled back\n  release 8 failed");
     }
 
     #[test]

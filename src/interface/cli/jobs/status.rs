@@ -236,7 +236,8 @@ impl StatusArgs {
             if !report.routes.is_empty() && !self.short {
                 let mut conditions = client.conditions().await.unwrap_or_default();
                 conditions.retain(|condition| condition.job_id == id && condition.namespace == report.routes[0].namespace);
-                conditions.retain(|condition| condition.kind != ConditionKind::RestartHalted.name());
+                let shown_above = [ConditionKind::RestartHalted, ConditionKind::RolledBack].map(ConditionKind::name);
+                conditions.retain(|condition| !shown_above.contains(&condition.kind.as_str()));
                 let text = super::list::other_problems(&conditions, session.style);
                 if !text.is_empty() {
                     failures += &section(session.style, "Conditions", &text);

@@ -37,6 +37,11 @@ pub fn status(source: &Source, style: Style, now: Timestamp) -> String {
         let lines: Vec<String> = failure.message.lines().map(printable).collect();
         text += &section(style, &format!("{} (first failure {})", failure.heading(), time::ago(failure.since, now)), &lines.join("\n"));
     }
+    // The notes begin with the causes of the status, such as a rollback, which long diffs would hide.
+    if !source.notes.is_empty() {
+        let notes: Vec<String> = source.notes.iter().map(String::as_str).map(printable).collect();
+        text += &section(style, "Notes", &notes.join("\n"));
+    }
     if !source.settings.previews.is_empty() {
         let mut previews = Table::new(["Branch", "Status", "Host", "Source and Project"]);
         for preview in &source.previews {
@@ -58,10 +63,6 @@ pub fn status(source: &Source, style: Style, now: Timestamp) -> String {
     }
     if !source.drifted_objects.is_empty() {
         text += &section(style, "Other objects that differ from their files", &printable(&source.drifted_objects.join(", ")));
-    }
-    if !source.notes.is_empty() {
-        let notes: Vec<String> = source.notes.iter().map(String::as_str).map(printable).collect();
-        text += &section(style, "Notes", &notes.join("\n"));
     }
     text
 }

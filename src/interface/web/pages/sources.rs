@@ -120,15 +120,15 @@ pub fn one(context: &PageContext, name: &str) -> Option<Markup> {
             @let since = html! { "first " (components::time(Timestamp(failure.since))) };
             (components::lead(Severity::Bad, &failure.heading(), &since, &html! {}, &message))
         }
+        @if !source.notes.is_empty() {
+            @let notes = html! { div class="card pad" { pre class="output" tabindex="0" { (source.notes.join("\n")) } } };
+            (components::section("Notes", "causes, warnings and skipped files", &html! {}, &notes))
+        }
         (drift(source))
         div class="split" {
             @if source.settings.previews.is_empty() { (components::section("Jobs", "", &html! {}, &jobs(context, source))) }
             @else { (components::section("Previews", "", &html! {}, &previews(source))) }
             (components::section("Settings", "", &html! {}, &components::pairs(&settings)))
-        }
-        @if !source.notes.is_empty() {
-            @let notes = html! { div class="card pad" { pre class="output" tabindex="0" { (source.notes.join("\n")) } } };
-            (components::section("Notes", "warnings and skipped files", &html! {}, &notes))
         }
     };
     Some(layout::page(context, &source.name, ADDRESS, &content))
