@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::address::Address;
-use super::keep_alive::{ProbedStream, Traffic};
+use super::keep_alive::ProbedStream;
 use super::tls::Tls;
 
 /// Long enough for a far-away cluster, short enough for a person who mistyped an address.
@@ -37,13 +37,23 @@ impl Connector {
         Self { address, tls }
     }
 
-    pub(super) async fn connect(address: Address, tls: Option<Tls>, traffic: Traffic) -> io::Result<Box<dyn Duplex>> {
+    /// Opens a connection without probes. A WebSocket session cannot be resumed, so it has to outlast a short loss of the network.
+    pub(super) async fn connect(address: Address, tls: Option<Tls>) -> io::Result<Box<dyn Duplex>> {
+        Self::connect_with(address, tls, Ok::<TcpStream, io::Error>).await
+    }
+
+    /// `wrap` is applied to a TCP connection, below TLS.
+    async fn connect_with<S: Duplex + 'static>(
+        address: Address,
+        tls: Option<Tls>,
+        wrap: fn(TcpStream) -> io::Result<S>,
+    ) -> io::Result<Box<dyn Duplex>> {
         let connecting = async {
             match address {
-                Address::Http { authority } => Ok(Box::new(dial(&authority, traffic).await?) as Box<dyn Duplex>),
+                Address::Http { authority } => Ok(Box::new(wrap(dial(&authority).await?)?) as Box<dyn Duplex>),
                 Address::Https { authority } => {
                     let tls = tls.ok_or_else(|| io::Error::other("no TLS settings"))?;
-                    let stream = dial(&authority, traffic).await?;
+                    let stream = wrap(dial(&authority).await?)?;
                     Ok(Box::new(tls.encrypt(&authority, stream).await?) as Box<dyn Duplex>)
                 }
                 Address::Unix { path } => connect_unix(path).await,
@@ -53,9 +63,9 @@ impl Connector {
     }
 }
 
-async fn dial(authority: &str, traffic: Traffic) -> io::Result<ProbedStream> {
+async fn dial(authority: &str) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host(authority).await?.collect();
-    ProbedStream::new(dial_first(&addresses, CONNECT_TIMEOUT).await?, traffic)
+    dial_first(&addresses, CONNECT_TIMEOUT).await
 }
 
 /// Each address gets a share of `timeout`, so that a dead machine leaves time for the others.
@@ -91,7 +101,7 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let connecting = Self::connect(self.address.clone(), self.tls.clone(), Traffic::Interactive);
+        let connecting = Self::connect_with(self.address.clone(), self.tls.clone(), ProbedStream::new);
         Box::pin(async move { Ok(Transport(TokioIo::new(connecting.await?))) })
     }
 }
@@ -144,5 +154,18 @@ mod tests {
         let _queued = TcpStream::connect(addresses[0]).await.unwrap();
         let stream = dial_first(&addresses, Duration::from_secs(2)).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), addresses[1]);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn the_connection_of_a_session_is_not_probed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let agent = listener.local_addr().unwrap();
+        let _session = Connector::connect(format!("http://{agent}").parse().unwrap(), None).await.unwrap();
+        let (_accepted, client) = listener.accept().await.unwrap();
+        // A row has the local and the remote address, the state, the queues and the timer. Timer 2 sends the probes.
+        let ports = format!(":{:04X} 0100007F:{:04X} ", client.port(), agent.port());
+        let sockets = tokio::fs::read_to_string("/proc/net/tcp").await.unwrap();
+        assert!(!sockets.contains(&format!("{ports}01 00000000:00000000 02:")));
     }
 }

@@ -10,7 +10,6 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error as SocketError, Message, handshake::client::generate_key};
 
 use super::connector::{Connector, Duplex};
-use super::keep_alive::Traffic;
 use super::{Address, ApiRequest, Client, ClientError, status_text};
 use pannier_wire::types::exec::{ExecInputFrame, ExecOutputFrame, ExecStream, TerminalSize};
 
@@ -33,28 +32,26 @@ impl Client {
     pub async fn exec(&self, alloc: &str, task: &str, command: &[String], tty: bool) -> Result<(ExecInputs, ExecOutputs), ClientError> {
         let command = serde_json::Value::from(command).to_string();
         let call = ApiRequest::get(&["client", "allocation", alloc, "exec"]).query("task", task).query("command", command);
-        self.open_session(call.query("tty", if tty { "true" } else { "false" }), tty).await
+        self.open_session(call.query("tty", if tty { "true" } else { "false" })).await
     }
 
     /// Runs an action of a job. `query` can have `action`, `allocID`, `group`, `task` and `tty`.
     pub async fn run_action(&self, job: &str, query: &[(&str, &str)]) -> Result<(ExecInputs, ExecOutputs), ClientError> {
         let call = ApiRequest::get(&["job", job, "action"]);
-        let tty = query.contains(&("tty", "true"));
-        self.open_session(query.iter().fold(call, |call, (name, value)| call.query(name, value)), tty).await
+        self.open_session(query.iter().fold(call, |call, (name, value)| call.query(name, value))).await
     }
 
     /// Like [`Self::send`], it repeats a denied request over root's socket.
-    async fn open_session(&self, call: ApiRequest, tty: bool) -> Result<(ExecInputs, ExecOutputs), ClientError> {
-        let traffic = if tty { Traffic::Interactive } else { Traffic::Piped };
-        let denial = match self.open_websocket(call.clone(), traffic).await {
+    async fn open_session(&self, call: ApiRequest) -> Result<(ExecInputs, ExecOutputs), ClientError> {
+        let denial = match self.open_websocket(call.clone()).await {
             Err(error) if error.is_forbidden() => error,
             other => return other,
         };
         let Some(root) = Box::pin(self.of_root()).await else { return Err(denial) };
-        Box::pin(root.open_websocket(call, traffic)).await
+        Box::pin(root.open_websocket(call)).await
     }
 
-    async fn open_websocket(&self, call: ApiRequest, traffic: Traffic) -> Result<(ExecInputs, ExecOutputs), ClientError> {
+    async fn open_websocket(&self, call: ApiRequest) -> Result<(ExecInputs, ExecOutputs), ClientError> {
         let request = self.to_http(call)?;
         let (head, _) = request.into_parts();
         let mut request = Request::from_parts(head, ());
@@ -71,7 +68,7 @@ impl Client {
             request.headers_mut().insert(name, value);
         }
         let address = self.options.address.clone();
-        let stream = Connector::connect(address.clone(), self.options.tls.clone(), traffic).await;
+        let stream = Connector::connect(address.clone(), self.options.tls.clone()).await;
         let stream = stream.map_err(|reason| ClientError::Connect { address: address.clone(), reason })?;
         match tokio_tungstenite::client_async(request, stream).await {
             Ok((socket, _)) => {

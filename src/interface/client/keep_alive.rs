@@ -1,5 +1,5 @@
-//! Detects an agent whose machine disappears without closing the connection, with the times of the links between agents. The kernels
-//! exchange the probes, so a response may take any time.
+//! Detects an agent whose machine disappears without closing the connection. The kernels exchange the probes, so a response may take any
+//! time.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -18,31 +18,21 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(24);
 /// The agent's socket buffer holds this many bytes, even if nothing reads them.
 const BUFFERED_BYTES: usize = 32 << 10;
 
-/// What the client sends on a connection.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Traffic {
-    /// Requests, or the keys of a terminal. A response shows that they have been read.
-    Interactive,
-    /// The standard input of a command, which may write without reading it.
-    Piped,
-}
-
 /// A connection that fails when the peer's kernel stops answering.
 ///
 /// `TCP_USER_TIMEOUT` also ends a connection whose living peer has stopped reading. So it is off while more than [`BUFFERED_BYTES`] may be
 /// unread, as in an upload.
 pub(super) struct ProbedStream {
     stream: TcpStream,
-    traffic: Traffic,
-    /// The number of sent bytes that the peer may not have read.
+    /// The number of sent bytes that the peer may not have read. A response shows that it has read them.
     unread: usize,
     has_timeout: bool,
 }
 
 impl ProbedStream {
-    pub(super) fn new(stream: TcpStream, traffic: Traffic) -> io::Result<Self> {
+    pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
         SockRef::from(&stream).set_tcp_keepalive(&PROBES)?;
-        Ok(Self { stream, traffic, unread: 0, has_timeout: false })
+        Ok(Self { stream, unread: 0, has_timeout: false })
     }
 
     fn count_sent(&mut self, bytes: usize) -> io::Result<usize> {
@@ -69,9 +59,7 @@ fn set_user_timeout(_stream: &TcpStream, _timeout: Option<Duration>) -> io::Resu
 impl AsyncRead for ProbedStream {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        if self.traffic == Traffic::Interactive {
-            self.unread = 0;
-        }
+        self.unread = 0;
         Poll::Ready(Ok(()))
     }
 }
@@ -112,22 +100,20 @@ mod tests {
     async fn a_connection_is_probed_and_has_a_timeout_unless_much_may_be_unread() {
         let timeout = |client: &ProbedStream| SockRef::from(&client.stream).tcp_user_timeout().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        for (traffic, after_response) in [(Traffic::Interactive, Some(ACKNOWLEDGEMENT_TIMEOUT)), (Traffic::Piped, None)] {
-            let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-            let mut client = ProbedStream::new(stream, traffic).unwrap();
-            let (mut agent, _) = listener.accept().await.unwrap();
-            assert!(SockRef::from(&client.stream).keepalive().unwrap());
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut client = ProbedStream::new(stream).unwrap();
+        let (mut agent, _) = listener.accept().await.unwrap();
+        assert!(SockRef::from(&client.stream).keepalive().unwrap());
 
-            client.write_all(b"request").await.unwrap();
-            assert_eq!(timeout(&client), Some(ACKNOWLEDGEMENT_TIMEOUT));
-            let upload = vec![0; BUFFERED_BYTES];
-            client.write_all(&upload).await.unwrap();
-            assert_eq!(timeout(&client), None);
+        client.write_all(b"request").await.unwrap();
+        assert_eq!(timeout(&client), Some(ACKNOWLEDGEMENT_TIMEOUT));
+        let upload = vec![0; BUFFERED_BYTES];
+        client.write_all(&upload).await.unwrap();
+        assert_eq!(timeout(&client), None);
 
-            agent.write_u8(1).await.unwrap();
-            client.read_u8().await.unwrap();
-            client.write_all(b"request").await.unwrap();
-            assert_eq!(timeout(&client), after_response);
-        }
+        agent.write_u8(1).await.unwrap();
+        client.read_u8().await.unwrap();
+        client.write_all(b"request").await.unwrap();
+        assert_eq!(timeout(&client), Some(ACKNOWLEDGEMENT_TIMEOUT));
     }
 }

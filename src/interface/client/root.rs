@@ -6,7 +6,6 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{Response, StatusCode};
 use hyper_util::client::legacy::{Client as HttpClient, ResponseFuture};
 
-use super::keep_alive::Traffic;
 use super::{Address, ApiRequest, Client, ClientError, ClientOptions, Connector, Incoming, new_http};
 use pannier_wire::local_view::{self, Mode, Reason};
 use pannier_wire::types::agent::AgentSelf;
@@ -100,7 +99,7 @@ impl Client {
             return None;
         }
         let address = Address::Unix { path: Path::new(&data_dir).join(ROOT_SOCKET) };
-        Connector::connect(address.clone(), None, Traffic::Interactive).await.ok()?;
+        Connector::connect(address.clone(), None).await.ok()?;
         Some(address)
     }
 }

@@ -13,8 +13,8 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::connector::Duplex;
 use super::error::ClientError;
-use super::keep_alive::ProbedStream;
 use pannier_util::certificate_check::{AnyCertificate, client_config};
 use pannier_util::text_file;
 
@@ -59,7 +59,7 @@ impl Tls {
         Ok(Self { config: Arc::new(config), server_name: options.server_name.clone() })
     }
 
-    pub(super) async fn encrypt(&self, authority: &str, stream: ProbedStream) -> io::Result<TlsStream<ProbedStream>> {
+    pub(super) async fn encrypt<S: Duplex>(&self, authority: &str, stream: S) -> io::Result<TlsStream<S>> {
         let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
         let name = self.server_name.as_deref().unwrap_or(host.trim_start_matches('[').trim_end_matches(']'));
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
