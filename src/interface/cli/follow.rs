@@ -101,9 +101,9 @@ pub async fn stop(
     Ok(count)
 }
 
-/// Whether following failed only because the agent was away, or because the followed object was garbage-collected.
-pub fn is_interrupted(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ClientError>().is_some_and(|error| error.is_transient() || error.is_not_found())
+/// Whether following failed only because the followed object was garbage-collected.
+pub fn is_collected(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(ClientError::is_not_found)
 }
 
 /// Follows a deployment: see [`Until`]. If it fails, also follows the rollback. There is no time limit for missing capacity.

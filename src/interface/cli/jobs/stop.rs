@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::Args;
+use tokio::time::{Instant, timeout};
 
 use super::children;
 use super::failures::plural;
@@ -80,12 +81,15 @@ impl StopArgs {
             };
             targets.push(target);
         }
+        let started = Instant::now();
+        let time_left = || self.timeout.unwrap_or(Duration::MAX).saturating_sub(started.elapsed());
         let mut stopping = Vec::new();
         for target in &targets {
             let mut job = if self.detach { None } else { Some(StoppingJob::observe(target).await?) };
             let response = target.client.stop_job(&target.id, &options).await?;
-            match self.report(&session, target, &response, job.as_mut()).await {
-                Err(error) if !(is_closed_pipe(&error) || (self.wait && follow::is_interrupted(&error))) => return Err(error),
+            // The timeout ends only the report, because the remaining jobs must still be stopped.
+            match timeout(time_left(), self.report(&session, target, &response, job.as_mut())).await {
+                Ok(Err(error)) if !(is_closed_pipe(&error) || (self.wait && follow::is_collected(&error))) => return Err(error),
                 _ => stopping.extend(job),
             }
         }
@@ -99,7 +103,7 @@ impl StopArgs {
             anyhow::Ok(())
         };
         let late = |_| anyhow!("the tasks have not ended in time; they are still being stopped");
-        tokio::time::timeout(self.timeout.unwrap_or(Duration::MAX), waiting).await.map_err(late)??;
+        timeout(time_left(), waiting).await.map_err(late)??;
         print("All tasks have ended")?;
         Ok(Exit::Ok)
     }
@@ -132,8 +136,7 @@ impl StopArgs {
         }
         let Some(job) = job else { return Ok(print(evaluation)?) };
         let still_stopping = async {
-            let limit = self.timeout.map_or(USUAL_STOP, |timeout| timeout.min(USUAL_STOP));
-            tokio::time::timeout(limit, job.until_none_is_live()).await.unwrap_or(Ok(()))?;
+            timeout(USUAL_STOP, job.until_none_is_live()).await.unwrap_or(Ok(()))?;
             anyhow::Ok(job.live())
         };
         let session = Session { client: target.client.clone(), style: session.style };
@@ -152,4 +155,33 @@ async fn note_cancelled_runs(target: &JobTarget, index: u64) -> anyhow::Result<(
         note(&format!("{count} waiting run{} cancelled", plural(count as u64)));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use pannier_client::loopback::agent;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        stop: StopArgs,
+    }
+
+    #[tokio::test]
+    async fn the_timeout_ends_the_wait_for_an_absent_leader_and_all_jobs_are_stopped() {
+        let (address, seen) = agent(|path| match path {
+            "/v1/jobs" => (200, vec![r#"[{"ID":"api"},{"ID":"web"}]"#]),
+            "/v1/job/api" | "/v1/job/web" => (200, vec![r#"{"EvalID":"e1"}"#]),
+            "/v1/job/api/allocations" | "/v1/job/web/allocations" => (200, vec![r#"[{"ID":"a1","ClientStatus":"running"}]"#]),
+            _ => (502, vec!["the leader is away"]),
+        })
+        .await;
+        let command = Command::parse_from(["stop", "--wait", "--timeout", "100ms", "--address", &address.to_string(), "api", "web"]);
+        let outcome = timeout(Duration::from_secs(60), Box::pin(command.stop.run())).await.unwrap();
+        assert_eq!(outcome.unwrap_err().to_string(), "the tasks have not ended in time; they are still being stopped");
+        assert!(seen.lock().unwrap().iter().any(|(target, _)| target.split('?').next() == Some("/v1/job/web")));
+    }
 }

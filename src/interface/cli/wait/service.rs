@@ -107,10 +107,10 @@ impl WaitFlags {
     }
 }
 
-/// The result does not depend on the progress, so the wait continues if the reader, the agent or the evaluation goes away.
+/// The result does not depend on the progress, so the wait continues if the reader or the evaluation goes away.
 async fn show_progress(session: &Session, evaluation: &str, full_ids: bool) -> anyhow::Result<()> {
     match follow::evaluation_until(session, evaluation, full_ids, follow::Until::EndedOrWaiting).await {
-        Err(error) if !is_closed_pipe(&error) && !follow::is_interrupted(&error) => Err(error),
+        Err(error) if !is_closed_pipe(&error) && !follow::is_collected(&error) => Err(error),
         _ => Ok(()),
     }
 }
