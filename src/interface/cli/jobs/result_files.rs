@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use sha2::{Digest as _, Sha256};
 
+/// The fingerprints of files, directories and links, by their relative paths.
+type Entries = BTreeMap<PathBuf, String>;
+
 /// A file that lists what the download of an unsuccessful attempt has written. The files of a success are never replaced, because they may
 /// be the only copy.
 pub struct Receipt {
@@ -56,11 +59,10 @@ pub fn subdirectory(parent: &Path, name: &str) -> anyhow::Result<PathBuf> {
 /// Unpacks a tar archive into an existing directory.
 ///
 /// # Errors
-/// A file is in the way, or cannot be written.
+/// A file is in the way, and then nothing has changed. Or a file cannot be written.
 pub fn save(mut archive: File, directory: &Path, receipt: Option<&Receipt>) -> anyhow::Result<()> {
     let mut written = receipt.map(Receipt::read).transpose()?.unwrap_or_default();
-    let mut earlier = if written.is_empty() { BTreeMap::new() } else { list(directory)? };
-    earlier.retain(|_, fingerprint| written.contains(fingerprint.as_str()));
+    let present = if written.is_empty() { BTreeMap::new() } else { list(directory)? };
 
     let staging = tempfile::tempdir_in(directory)?;
     archive.rewind()?;
@@ -71,32 +73,51 @@ pub fn save(mut archive: File, directory: &Path, receipt: Option<&Receipt>) -> a
     archive.unpack(staging.path())?;
     let wanted = list(staging.path())?;
 
-    // In reverse order, a directory comes after its content.
-    for (name, fingerprint) in earlier.iter().rev() {
-        if wanted.get(name) != Some(fingerprint) {
-            remove(&directory.join(name))?;
-            written.remove(fingerprint);
-        }
+    let mut obsolete = present.clone();
+    obsolete.retain(|name, fingerprint| written.contains(fingerprint.as_str()) && wanted.get(name) != Some(&*fingerprint));
+    // A directory stays if somebody has put other files into it.
+    let kept: Vec<&PathBuf> = present.keys().filter(|name| !obsolete.contains_key(*name)).collect();
+    for name in kept.into_iter().flat_map(|name| name.ancestors()) {
+        obsolete.remove(name);
     }
-    let moved = move_missing(staging.path(), wanted, directory, &mut written);
+    let missing = find_missing(wanted, directory, &obsolete)?;
+
+    // In reverse order, a directory comes after its content.
+    for (name, fingerprint) in obsolete.iter().rev() {
+        remove(&directory.join(name))?;
+        written.remove(fingerprint);
+    }
+    let moved = move_entries(staging.path(), missing, directory, &mut written);
     if let Some(receipt) = receipt {
         receipt.write(&written).with_context(|| format!("cannot write {}", receipt.path.display()))?;
     }
     moved
 }
 
-/// Moves the entries that `directory` lacks, and adds their fingerprints to `written`.
-fn move_missing(staging: &Path, wanted: BTreeMap<PathBuf, String>, directory: &Path, written: &mut BTreeSet<String>) -> anyhow::Result<()> {
-    // A directory comes before its content, so a link in its place ends the loop before anything is written through it.
+/// The `wanted` entries that `directory` lacks once the `obsolete` ones are removed. Fails if anything else is in the way.
+fn find_missing(wanted: Entries, directory: &Path, obsolete: &Entries) -> anyhow::Result<Entries> {
+    let mut missing = Entries::new();
+    // A directory comes before its content, so a link in its place ends the loop before anything is read through it.
     for (name, expected) in wanted {
+        if !name.ancestors().any(|path| obsolete.contains_key(path)) {
+            let target = directory.join(&name);
+            match fingerprint(directory, &name) {
+                Ok(found) if found == expected => continue,
+                Ok(_) => bail!("{} exists with other content, and is not replaced: move it, or choose another directory", target.display()),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error).with_context(|| format!("cannot read {}", target.display())),
+            }
+        }
+        missing.insert(name, expected);
+    }
+    Ok(missing)
+}
+
+/// Moves the entries into `directory`, and adds their fingerprints to `written`.
+fn move_entries(staging: &Path, entries: Entries, directory: &Path, written: &mut BTreeSet<String>) -> anyhow::Result<()> {
+    for (name, expected) in entries {
         let source = staging.join(&name);
         let target = directory.join(&name);
-        match fingerprint(directory, &name) {
-            Ok(found) if found == expected => continue,
-            Ok(_) => bail!("{} exists with other content, and is not replaced: move it, or choose another directory", target.display()),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(error).with_context(|| format!("cannot read {}", target.display())),
-        }
         let is_directory = fs::symlink_metadata(&source)?.is_dir();
         let created = if is_directory { DirBuilder::new().mode(0o755).create(&target) } else { fs::rename(&source, &target) };
         created.with_context(|| format!("cannot create {}", target.display()))?;
@@ -105,17 +126,12 @@ fn move_missing(staging: &Path, wanted: BTreeMap<PathBuf, String>, directory: &P
     Ok(())
 }
 
-/// A directory stays if somebody has put other files into it.
 fn remove(path: &Path) -> io::Result<()> {
-    let removed = if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) };
-    match removed {
-        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => Ok(()),
-        other => other,
-    }
+    if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) }
 }
 
-/// The fingerprint of each entry below `root`, by its relative path.
-fn list(root: &Path) -> io::Result<BTreeMap<PathBuf, String>> {
+/// All entries below `root`.
+fn list(root: &Path) -> io::Result<Entries> {
     let mut entries = BTreeMap::new();
     let mut open = vec![PathBuf::new()];
     while let Some(parent) = open.pop() {
@@ -196,6 +212,27 @@ mod tests {
 
         assert!(save(archive(&[("sum", "partial")]), &directory, Some(&failed)).is_err());
         assert_eq!(read("sum"), "whole");
+    }
+
+    #[test]
+    fn a_conflict_leaves_the_earlier_download_whole() {
+        let out = tempfile::tempdir().unwrap();
+        let directory = out.path().join("0");
+        fs::create_dir(&directory).unwrap();
+        let failed = Receipt { path: out.path().join(".receipt"), has_succeeded: false };
+        save(archive(&[("a", "old"), ("b", "old"), ("logs/error", "old")]), &directory, Some(&failed)).unwrap();
+        fs::write(directory.join("logs/notes"), "mine").unwrap();
+        let before = list(out.path()).unwrap();
+
+        for in_the_way in ["logs", "logs/notes"] {
+            assert!(save(archive(&[("a", "new"), ("c", "new"), (in_the_way, "new")]), &directory, Some(&failed)).is_err());
+            assert_eq!(list(out.path()).unwrap(), before);
+        }
+
+        // A file and a directory of the failed attempt can change their types.
+        fs::remove_file(directory.join("logs/notes")).unwrap();
+        save(archive(&[("a/sum", "new"), ("logs", "new")]), &directory, Some(&failed)).unwrap();
+        assert_eq!(Vec::from_iter(list(&directory).unwrap().into_keys()), ["a", "a/sum", "logs"].map(PathBuf::from));
     }
 
     #[test]
