@@ -6,7 +6,8 @@
 //!   given up --a user's restart, a release, or a failure of the former one--> tried again
 //! ```
 //!
-//! The failure of a new version of the job says nothing about a site's value. The version that the node restores judges the value.
+//! The failure of a new version of the job says nothing about a site's value, unless that has failed before. The version that the node
+//! restores judges the value.
 //!
 //! The types contain secrets, so they do not implement `Debug`.
 
@@ -70,6 +71,9 @@ pub struct Instance {
     tasks: BTreeMap<Text, TaskVersions>,
     /// At most one for each variable.
     given_up: Vec<GivenUp>,
+    /// The version of the site's variable that was given up last, even if it is tried again.
+    #[serde(default)]
+    failed_site_value: Option<VariableVersion>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,19 +158,19 @@ impl Versions {
             generation: 0,
             tasks: BTreeMap::new(),
             given_up: Vec::new(),
+            failed_site_value: None,
         };
         let mut is_release = false;
         let earlier = self.0.values().filter(|other| other.is_of_same_group(&new));
         if let Some(predecessor) = earlier.max_by_key(|other| (other.job_index == job_index, other.create_index)) {
             new.tasks.clone_from(&predecessor.tasks);
             new.given_up.clone_from(&predecessor.given_up);
+            new.failed_site_value.clone_from(&predecessor.failed_site_value);
             if predecessor.job_index == job_index {
                 new.is_release_on_trial = predecessor.is_release_on_trial;
             } else {
                 is_release = predecessor.job_index < job_index && !terms.is_rollback;
-                // A value that has failed before is the more likely cause of a failure.
-                let retries_value = predecessor.given_up().any(|failed| failed.version.is_of_site());
-                new.is_release_on_trial = is_release && !retries_value;
+                new.is_release_on_trial = is_release;
                 new.begin_job_version(is_release);
             }
         }

@@ -60,11 +60,13 @@ fn versions_in(data: &Data) -> Vec<VariableVersion> {
 impl Versions {
     /// The instance has failed. With `auto_revert`, the job goes back from the versions that the instance has on trial.
     ///
-    /// A site's value stays on trial if a release fails. Other variables may have come with the release.
+    /// A site's value stays on trial if a release fails, unless it has failed before. Other variables may have come with the release.
     pub fn fail(&mut self, id: AllocId, generation: u64) {
         let Some(instance) = self.0.get_mut(&id).filter(|instance| instance.generation == generation) else { return };
         instance.note_failure();
-        let is_excused = |setting: &Setting| instance.is_release_on_trial && is_of_site(&setting.subject);
+        let failed_before = instance.failed_site_value.as_ref();
+        let has_failed_before = |setting: &Setting| failed_before.is_some_and(|failed| versions_in(&setting.in_use).contains(failed));
+        let is_excused = |setting: &Setting| instance.is_release_on_trial && is_of_site(&setting.subject) && !has_failed_before(setting);
         let on_trial = instance.settings().filter(|setting| !setting.is_proven && !is_excused(setting));
         let versions = on_trial.filter_map(|setting| Some(news(setting.worked.as_ref()?, &setting.in_use))).flatten().collect();
         let fault = Fault::Unhealthy(instance.group.clone());
@@ -168,6 +170,9 @@ impl Instance {
     fn go_back(&mut self, failed: &GivenUp) {
         self.given_up.retain(|other| other.version.namespace != failed.version.namespace || other.version.path != failed.version.path);
         self.given_up.push(failed.clone());
+        if failed.version.is_of_site() {
+            self.failed_site_value = Some(failed.version.clone());
+        }
         self.switch(|setting| {
             let is_affected = failed.is_in(&setting.in_use);
             let Some(worked) = setting.worked.take_if(|_| is_affected) else { return false };

@@ -139,6 +139,21 @@ fn a_release_tries_a_value_that_was_given_up_and_can_go_back() {
     assert_eq!(versions.start(SUCCESSOR, 2, View::NEWEST), 1);
 }
 
+#[test]
+fn a_failed_release_blames_only_the_value_that_has_failed_before() {
+    for (newest, expected) in [(2, 1), (3, 3)] {
+        let mut versions = shop();
+        versions.start(TILL, 2, View::NEWEST);
+        versions.judge(TILL, false);
+        // The release reaches another service first.
+        versions.add(AllocId(4), "printer", 2);
+        versions.add(SUCCESSOR, "till", 2);
+        assert_eq!(versions.start(SUCCESSOR, newest, View::NEWEST), newest);
+        versions.judge(SUCCESSOR, false);
+        assert_eq!(versions.start(SUCCESSOR, newest, View::NEWEST), expected);
+    }
+}
+
 /// The till has started with version 2 of the value. Then a release has failed, and so has its replacement after a restart of the agent.
 fn shop_after_failed_release() -> Versions {
     let mut versions = shop();
