@@ -88,14 +88,13 @@ impl ImageNodes<'_> {
         // A node stores a name with a digest without its tag.
         let name = reference.digest().map_or_else(|| reference.to_string(), |digest| reference.with_digest(digest).to_string());
         let nodes = self.names().await.ok()?;
-        let listings = self.images(&nodes).await;
-        for listing in &listings {
-            let images = listing.as_ref().ok()?;
+        for id in nodes.keys() {
+            let images = self.client.list_images(Some(id)).await.ok()?;
             if !images.iter().any(|image| image.names.contains(&name)) {
                 return Some(false);
             }
         }
-        (!listings.is_empty()).then_some(true)
+        (!nodes.is_empty()).then_some(true)
     }
 
     /// A node that has asked the registry within `max_age` does not ask again.
@@ -148,8 +147,10 @@ mod tests {
         let names = BTreeMap::from([("n1".to_owned(), "box".to_owned())]);
 
         let mut of_other = Box::pin(other.images(&names));
+        let mut search = Box::pin(at_site.have("nginx:1"));
         let of_site = tokio::select! {
             biased;
+            _ = &mut search => panic!("the search for an image has left out a slow site"),
             _ = &mut of_other => panic!("the wait for a node that is no site has ended"),
             listings = Box::pin(at_site.images(&names)) => listings,
         };
