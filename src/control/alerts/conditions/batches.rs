@@ -20,7 +20,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
         by_parent.entry(&batch.parent).or_default().push(batch);
     }
     for batches in by_parent.values() {
-        if let Some(condition) = newest_failing(batches, now).and_then(condition_of) {
+        if let Some(condition) = condition_of(&failing(batches, now)) {
             found.add(condition);
         }
     }
@@ -34,7 +34,7 @@ pub fn described_batch<'a>(state: &'a State, condition: &Condition, now: Timesta
     }
     let batches: Vec<&Batch> =
         state.batches().map(|batch| &**batch).filter(|batch| batch.parent == *parent && is_relevant(state, batch)).collect();
-    newest_failing(&batches, now)
+    failing(&batches, now).first().copied()
 }
 
 /// Cancelled batches do not count, nor do those of a stopped job, or of an earlier job with the same name.
@@ -43,21 +43,30 @@ fn is_relevant(state: &State, batch: &Batch) -> bool {
     !batch.is_cancelled && (batch.is_of_images || has_parent())
 }
 
-/// `batches` have the same parent.
-fn newest_failing<'a>(batches: &[&'a Batch], now: Timestamp) -> Option<&'a Batch> {
+/// `batches` have the same parent. The newest one with failed runs comes first.
+fn failing<'a>(batches: &[&'a Batch], now: Timestamp) -> Vec<&'a Batch> {
     let successful = batches.iter().filter(|batch| batch.counts.succeeded == batch.counts.total());
     let last_success = successful.map(|batch| batch.submitted_at).max();
-    let failing = batches.iter().copied().filter(|batch| is_failing(batch, last_success, now));
-    failing.max_by_key(|batch| (batch.counts.failed > 0, batch.create_index))
+    let mut failing: Vec<&Batch> = batches.iter().copied().filter(|batch| is_failing(batch, last_success, now)).collect();
+    failing.sort_by_key(|batch| Reverse((batch.counts.failed > 0, batch.create_index)));
+    failing
 }
 
-fn condition_of(batch: &Batch) -> Option<Condition> {
+/// Describes the first batch, and counts the others.
+fn condition_of(failing: &[&Batch]) -> Option<Condition> {
+    let batch = failing.first()?;
     let failure = batch.last_failure.as_ref()?;
     let namespace = &batch.parent.namespace;
     let command = |verb: &str| format!("pannier batch {verb}{} {}", namespace_flag(namespace), quoted(&batch.id));
     let failed_run = JobKey::new(namespace.clone(), failure.run.clone());
-    let commands = [command("status"), job_command("result", &failed_run), command("retry"), command("cancel")];
-    let condition = about_job(ConditionKind::RunFailed, &batch.parent, "has failed runs in a batch", &cause(batch, failure), &commands);
+    let mut commands = vec![command("status"), job_command("result", &failed_run), command("retry"), command("cancel")];
+    let mut text = cause(batch, failure);
+    let count = failing.iter().filter(|batch| batch.counts.failed > 0).count();
+    if count > 1 {
+        text = format!("{count} batches have failed runs. In the newest, {text}");
+        commands.push(format!("pannier batch list{}", namespace_flag(namespace)));
+    }
+    let condition = about_job(ConditionKind::RunFailed, &batch.parent, "has failed runs in a batch", &text, &commands);
     Some(Condition { importance: Importance::Harmless.when(batch.counts.failed == 0), ..condition })
 }
 
@@ -134,8 +143,8 @@ mod tests {
         };
         let failed = ended(RunCounts { failed: 1, ..RunCounts::default() }, Timestamp(1));
         let successful = ended(RunCounts { succeeded: 1, ..RunCounts::default() }, Timestamp(2));
-        assert_eq!(newest_failing(&[&failed, &successful], Timestamp(3)), Some(&failed));
-        assert_eq!(newest_failing(&[&failed, &successful], Timestamp(3) + EVENT_SHOWN), None);
+        assert_eq!(failing(&[&failed, &successful], Timestamp(3)), [&failed]);
+        assert!(failing(&[&failed, &successful], Timestamp(3) + EVENT_SHOWN).is_empty());
     }
 
     #[test]

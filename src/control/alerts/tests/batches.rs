@@ -67,6 +67,17 @@ fn a_cancellation_ends_the_condition() {
 }
 
 #[test]
+fn several_failed_batches_are_counted() {
+    let mut state = failed_sweep();
+    state.add_to_sweep("batch-2", 1..2, None, at(5));
+    start(&mut state, "sweep/1");
+    fail(&mut state, "sweep/1");
+    let conditions = Conditions::list(&state, &Observations::default(), at(10));
+    let cause = &conditions.iter().next().unwrap().cause;
+    assert!(cause.starts_with("2 batches have failed runs. In the newest, 1 of 1 runs of batch-2 failed"), "{cause}");
+}
+
+#[test]
 fn a_later_successful_batch_ends_the_condition() {
     let mut state = failed_sweep();
     state.add_to_sweep("batch-2", 1..2, None, at(5));
