@@ -302,6 +302,9 @@ fn the_status_is_true_after_a_stop_and_after_a_rollback_that_does_not_help() {
     write("false", server);
     assert!(project.fails(&["up", "--wait"]).contains("previous version runs again"));
     assert!(project.ok(&["ps", "-a"]).contains("in an earlier release"));
+    let page = crate::steps::page(&project.agent, "/ui/projects/shop@default");
+    let mut rows = page.split("<tr>").filter(|row| row.contains("runs to its end"));
+    assert!(rows.next().is_some_and(|row| row.contains("succeeded") && !row.contains("failed")), "{page}");
     assert!(project.running().contains_key("app"));
     write("true", "echo > /data/newer; exit 1");
     let error = project.fails(&["up", "--wait"]);

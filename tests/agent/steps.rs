@@ -16,7 +16,7 @@ fn assert_has(text: &str, parts: &[&str]) {
     }
 }
 
-fn page(agent: &TestAgent, path: &str) -> String {
+pub fn page(agent: &TestAgent, path: &str) -> String {
     let (status, text) = agent.try_request("GET", path, "").expect("a response");
     assert_eq!(status, 200, "{text}");
     text

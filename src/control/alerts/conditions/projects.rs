@@ -8,7 +8,7 @@ use pannier_model::project_release::{ProjectRelease, ReleaseFailure, ReleasePhas
 use pannier_model::source::SourceJobState;
 use pannier_model::{Job, JobKey};
 use pannier_state::State;
-use pannier_state::explanation::project_command;
+use pannier_state::explanation::{namespace_flag, project_command};
 use pannier_util::clock::Timestamp;
 
 /// Call this after the conditions of jobs were added. It replaces those about the deployments of the same release.
@@ -19,7 +19,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
         let Some(first) = jobs.first() else { continue };
         let report = Report { release, subject: &first.key, failure };
         let has_cause = found.all.values().filter(|other| !other.is_minor()).filter_map(failing_job).any(|key| *key == first.key);
-        for condition in [report.rolled_back(now), report.failed(has_cause)].into_iter().flatten() {
+        for condition in [report.rolled_back(state, now), report.failed(has_cause)].into_iter().flatten() {
             for job in &jobs {
                 found.all.remove(&(Subject::Job(job.key.clone()), condition.kind));
             }
@@ -64,18 +64,28 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn rolled_back(&self, now: Timestamp) -> Option<Condition> {
+    fn rolled_back(&self, state: &State, now: Timestamp) -> Option<Condition> {
         let Rollback { spared, .. } = self.release.rollback.as_ref()?;
         if *self.failure == ReleaseFailure::Cancelled || now.waited_since(self.release.updated_at) >= EVENT_SHOWN {
             return None;
         }
-        // The failure comes last, because a long text is cut.
+        // The spared services come first, because a long text is cut.
         let mut cause = String::new();
         for service in spared {
             cause += &format!("service {service:?} keeps its new image, which may have upgraded its data; ");
         }
         cause += &self.cause();
-        Some(self.condition(ConditionKind::RolledBack, "was rolled back", &cause, &[self.command("history")]))
+        cause += "; this stays listed for an hour, or until the next release";
+        let mut commands = Vec::new();
+        if let ReleaseFailure::Service(failure) = self.failure
+            && let Some(id) = failure.container.filter(|id| state.allocation(*id).is_some())
+        {
+            let namespace = namespace_flag(&self.subject.namespace);
+            commands.push(format!("pannier alloc status{namespace} {}", id.short()));
+            commands.push(format!("pannier alloc logs{namespace} -stderr {}", id.short()));
+        }
+        commands.push(self.command("history"));
+        Some(self.condition(ConditionKind::RolledBack, "was rolled back", &cause, &commands))
     }
 
     /// `has_cause`: another condition says that the containers do not work.

@@ -39,7 +39,10 @@ fn a_rollback_is_listed_for_an_hour_without_a_failed_deployment() {
     assert_eq!(told.title, "Project shop was rolled back");
     assert_eq!(
         told.cause,
-        r#"service "db" keeps its new image, which may have upgraded its data; release 2 failed: service "web" is unhealthy"#
+        concat!(
+            r#"service "db" keeps its new image, which may have upgraded its data; release 2 failed: service "web" is unhealthy"#,
+            "; this stays listed for an hour, or until the next release"
+        )
     );
     assert_eq!(told.commands, ["pannier compose -p shop history"]);
     assert!(kinds_with(&mut state, &release, 3600).is_empty());
@@ -48,6 +51,19 @@ fn a_rollback_is_listed_for_an_hour_without_a_failed_deployment() {
     assert!(kinds_with(&mut state, &release, 60).is_empty());
     release.rollback.as_mut().unwrap().failure = failure;
     assert_eq!(kinds_with(&mut state, &release, 7200), ["deployment-failed"]);
+}
+
+#[test]
+fn a_rollback_names_the_commands_for_its_failed_container() {
+    let (mut state, mut release) = project();
+    let id = state.allocations_of_job(&key("shop")).next().unwrap().id;
+    release.phase = ReleasePhase::RolledBack;
+    release.rollback = Some(Rollback { jobs: release.jobs.clone(), spared: Default::default(), failure: None });
+    release.failure = Some(ReleaseFailure::Service(ServiceFailure { service: "web".into(), container: Some(id), fault: Fault::Unhealthy }));
+    assert_eq!(kinds_with(&mut state, &release, 60), ["rolled-back"]);
+    let conditions = Conditions::list(&state, &Observations::default(), at(60));
+    let expected = [format!("pannier alloc status {}", id.short()), format!("pannier alloc logs -stderr {}", id.short())];
+    assert_eq!(conditions.iter().next().unwrap().commands[..2], expected);
 }
 
 #[test]

@@ -6,13 +6,14 @@ use maud::{Markup, html};
 
 use crate::components::{self, Severity, encoded_segment};
 use crate::pages::ingress;
-use crate::pages::jobs::facts;
+use crate::pages::jobs::{facts, step_graph};
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
 use pannier_model::{Allocation, Job, TaskGroup};
 use pannier_wire::types::ingress::IngressRoute;
 use pannier_wire::types::job::JobCondition;
 use pannier_wire::types::status::ProblemKind;
+use pannier_wire::types::step_rows::{self, StepRow};
 
 /// Number of published ports that are shown for each service.
 const MAX_PORTS: usize = 3;
@@ -22,15 +23,29 @@ pub fn render(state: &VisibleState, jobs: &[&Job]) -> Markup {
         @for job in jobs {
             @let routes = ingress::of_job(state, job);
             @let condition = state.job_condition(job);
-            @for group in &job.groups { (row(state, job, group, &condition, &routes)) }
+            @let statuses = state.job_steps(job);
+            @let steps = step_rows::rows(&statuses, Some(&condition));
+            @for group in &job.groups {
+                @let step = steps.iter().find(|own| group.run_once && *own.step.group == *group.name);
+                (row(state, job, group, step, &condition, &routes))
+            }
         }
     };
     let headings = html! { th { "Service" } th { "State" } th { "Image" } th { "Address or schedule" } th class="number" { "Open" } };
     components::section("Services", "", &html! {}, &components::table(&headings, &rows))
 }
 
-fn row(state: &VisibleState, job: &Job, group: &TaskGroup, condition: &JobCondition, routes: &[IngressRoute]) -> Markup {
-    let containers = containers(state, job, group);
+fn row(
+    state: &VisibleState,
+    job: &Job,
+    group: &TaskGroup,
+    step: Option<&StepRow<'_>>,
+    condition: &JobCondition,
+    routes: &[IngressRoute],
+) -> Markup {
+    let mut containers = containers(state, job, group);
+    // An ended container may belong to another version. The step has the result of the current one.
+    containers.retain(|row| step.is_none() || !row.is_terminal());
     let last_run = state.children(&job.key).max_by_key(|child| child.create_index).map(|child| &child.key);
     let logged = if job.is_template() { last_run } else { Some(&job.key) };
     let image = group.tasks.first().map(facts::program).and_then(|name| name.rsplit('/').next());
@@ -40,7 +55,7 @@ fn row(state: &VisibleState, job: &Job, group: &TaskGroup, condition: &JobCondit
             td class="wraps" {
                 @if job.stop { (components::state("stopped")) }
                 @else if job.is_template() { (facts::status(state, job, condition)) " " (facts::instances(state, job, condition)) }
-                @else { (states(state, group, condition, &containers)) }
+                @else { (states(state, group, step, condition, &containers)) }
             }
             td class="text" { (facts::image(image.unwrap_or_default())) }
             td class="text" {
@@ -69,7 +84,13 @@ fn containers<'a>(state: &'a VisibleState, job: &'a Job, group: &TaskGroup) -> V
 }
 
 /// The worst state comes first.
-fn states(state: &VisibleState, group: &TaskGroup, condition: &JobCondition, containers: &[&Allocation]) -> Markup {
+fn states(
+    state: &VisibleState,
+    group: &TaskGroup,
+    step: Option<&StepRow<'_>>,
+    condition: &JobCondition,
+    containers: &[&Allocation],
+) -> Markup {
     let mut counts = BTreeMap::<_, u32>::new();
     for word in containers.iter().map(|row| components::instance_state(state, row)) {
         *counts.entry((Severity::of(word), word)).or_default() += 1;
@@ -83,7 +104,9 @@ fn states(state: &VisibleState, group: &TaskGroup, condition: &JobCondition, con
     }
     let is_single = counts.values().sum::<u32>() <= 1;
     html! {
-        @if counts.is_empty() { (Severity::Over.label("no container")) }
+        @if counts.is_empty() {
+            @if let Some(step) = step { (step_graph::severity(step).label(step.state())) } @else { (Severity::Over.label("no container")) }
+        }
         @for ((severity, word), count) in counts {
             @if is_single { (severity.label(word)) } @else { (severity.label(&format!("{count} {word}"))) " " }
         }
