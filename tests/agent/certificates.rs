@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -57,10 +57,19 @@ fn wait_error(agent: &TestAgent, host: &str, text: &str) -> Value {
     certificate(agent, host)
 }
 
+fn visit(roots: &str, host: &str) -> Output {
+    let arguments = ["-s", "-m", "20", "--noproxy", "*", "--cacert", roots, "--connect-to", "::127.0.0.1:443", &format!("https://{host}/")];
+    Command::new("curl").args(arguments).output().expect("curl runs")
+}
+
 /// Whether curl, with only the roots in the file, accepts the certificate that the ingress has for `host`.
 fn is_trusted(roots: &str, host: &str) -> bool {
-    let arguments = ["-s", "-m", "20", "--noproxy", "*", "--cacert", roots, "--connect-to", "::127.0.0.1:443", &format!("https://{host}/")];
-    Command::new("curl").args(arguments).output().expect("curl runs").status.success()
+    visit(roots, host).status.success()
+}
+
+/// Whether the ingress says, behind a trusted certificate, that `host` has no route.
+fn has_no_route(roots: &str, host: &str) -> bool {
+    String::from_utf8_lossy(&visit(roots, host).stdout).contains("no route matches")
 }
 
 #[track_caller]
@@ -103,7 +112,7 @@ fn an_order_waits_for_the_terms_and_the_ca_and_a_bad_name_blocks_no_other() {
 
     // Neither a new job nor a restart costs an order.
     agent.cli_ok(&["job", "stop", "-purge", "-detach", "shop"]);
-    agent.wait("the certificate to be withdrawn", || !is_trusted(&ca.path("root.pem"), "shop.example.org"));
+    agent.wait("the route to be withdrawn", || has_no_route(&ca.path("root.pem"), "shop.example.org"));
     restart(&mut agent, &format!("{INGRESS}{settings}"));
     agent.run_job(&job("again", &["hosts = [\"shop.example.org\"]"]));
     wait_trusted(&agent, &ca.path("root.pem"), "shop.example.org");
@@ -268,6 +277,12 @@ fn the_private_root_signs_only_permitted_names_and_survives_a_rotation_of_keys()
     fs::write(&second, agent.cli_ok(&["ingress", "root"])).unwrap();
     wait_trusted(&agent, &second, "shop.example.org");
     assert!(!is_trusted(&first, "shop.example.org"), "the first root has not permitted the name");
+
+    // The table with the later certificate also shows what has become of the unused one.
+    agent.cli_ok(&["job", "stop", "-purge", "-detach", "blog"]);
+    agent.run_job(&job("later", &["hosts = [\"later.internal\"]"]));
+    wait_trusted(&agent, &first, "later.internal");
+    assert!(has_no_route(&first, "blog.internal"), "a host without a route keeps its certificate");
 }
 
 #[test]

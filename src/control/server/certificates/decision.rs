@@ -10,7 +10,7 @@ use pannier_model::variable::{SealedItems, VariableKey};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
-/// How long a CA's certificate is kept without a route. Let's Encrypt issues only five for a name in a week.
+/// How long a certificate is kept without a route. Let's Encrypt issues only five for a name in a week.
 const UNUSED_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// How long an order can go on after its route has gone.
@@ -59,7 +59,8 @@ pub(super) fn for_wanted(wanted: &WantedCertificate, row: Option<&Certificate>, 
 pub(super) fn for_unused(row: &Certificate, now: Timestamp) -> Step {
     let since = row.unused_since.unwrap_or(now);
     let mut next = Certificate { unused_since: Some(since), ..row.clone() };
-    next.issued.take_if(|issued| !matches!(issued.source, CertificateSource::Acme(_)));
+    // The key of an own certificate must not outlive its variable. The next route reads it from there again.
+    next.issued.take_if(|issued| matches!(issued.source, CertificateSource::Variable { .. }));
     let for_certificate = next.issued.as_ref().map(|issued| issued.not_after.min(since + UNUSED_RETENTION));
     // Stopping and starting a job must not shorten the back-off.
     let uses_ca = matches!(row.source, CertificateSource::Acme(_));
@@ -243,9 +244,11 @@ mod tests {
     }
 
     #[test]
-    fn only_certificates_of_a_ca_outlive_their_routes() {
+    fn certificates_outlive_their_routes_unless_they_come_from_a_variable() {
         assert_eq!(for_unused(&from_variable("default"), day(1)), Step::Delete);
-        assert_eq!(for_unused(&with_certificate(CertificateSource::Private), day(1)), Step::Delete);
+        let private = Certificate { unused_since: Some(day(1)), ..with_certificate(CertificateSource::Private) };
+        assert_eq!(for_unused(&private, day(30)), Step::Wait(Some(day(31))));
+        assert_eq!(for_unused(&private, day(31)), Step::Delete);
         let unused = |since| Certificate { unused_since: Some(day(since)), ..from_ca() };
         assert_eq!(for_unused(&from_ca(), day(1)), Step::Store(Box::new(unused(1))));
         assert_eq!(for_unused(&unused(1), day(30)), Step::Wait(Some(day(31))));

@@ -48,9 +48,8 @@ impl Server {
         let mut served = ServedCertificates::default();
         for row in state.objects::<Certificate>() {
             let host = || row.host.clone();
-            if let Some(issued) = row.issued.as_ref().filter(|_| row.unused_since.is_none()) {
-                let key = self.open_private_key(state, KeyOwner::Host(&row.host), &issued.key);
-                served.certificates.extend(key.map(|key| ServedCertificate { host: host(), chain: issued.chain.clone(), key }));
+            if row.unused_since.is_none() {
+                served.certificates.extend(self.served_certificate(state, row));
             }
             let Some((order, response)) = row.order.as_ref().and_then(|order| Some((order, order.response.clone()?))) else { continue };
             match order.challenge {
@@ -71,5 +70,12 @@ impl Server {
             }
         }
         served
+    }
+
+    /// `None` if the host has no certificate, or if its key cannot be opened.
+    pub(crate) fn served_certificate(&self, state: &State, row: &Certificate) -> Option<ServedCertificate> {
+        let issued = row.issued.as_ref()?;
+        let key = self.open_private_key(state, KeyOwner::Host(&row.host), &issued.key)?;
+        Some(ServedCertificate { host: row.host.clone(), chain: issued.chain.clone(), key })
     }
 }

@@ -1,7 +1,7 @@
 //! Derives the route table on every server that an ingress node asks for it. One task does so for all nodes, and only after a change that
 //! concerns a route.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::broadcast::error::RecvError;
@@ -14,9 +14,10 @@ use crate::certificates::ServedCertificate;
 use pannier_model::certificate::Certificate as StoredCertificate;
 use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::ingress_address::FloatingAddress;
-use pannier_model::{Node, NodeId};
+use pannier_model::route_tags::ANY_HOST;
+use pannier_model::{Node, NodeId, Text};
 use pannier_rpc::LinkError;
-use pannier_rpc::ingress::{Certificate, Challenge, TableVersion, VersionedTable};
+use pannier_rpc::ingress::{Certificate, Challenge, Route, TableVersion, VersionedTable};
 use pannier_rpc::route_change::{RouteChange, SharedRoutes, TableExtras, VersionedRoutes};
 use pannier_state::State;
 use pannier_util::sync::lock;
@@ -27,7 +28,8 @@ const RECENT_TABLES: usize = 8;
 /// From this format level on, the hash of a table is made of the hashes of its parts.
 const PARTIAL_HASHES_SINCE: u32 = 17;
 
-/// From this format level on, a table lists the ingresses. All servers must give it the same hash, so only a single one need not wait.
+/// From this format level on, a table lists the ingresses, and has the certificates of hosts without a route. All servers must give it
+/// the same hash, so only a single one need not wait.
 const INGRESSES_SINCE: u32 = 18;
 
 /// The newest table.
@@ -49,6 +51,8 @@ struct DerivedExtras {
     /// The key of a certificate could not be opened. The next table tries again.
     lacks_key: bool,
     lists_ingresses: bool,
+    /// The hosts whose certificates are served without a route.
+    unrouted: Vec<Text>,
 }
 
 impl Publisher {
@@ -79,10 +83,12 @@ pub async fn publish(server: Arc<Server>) {
         let lists_ingresses = level >= INGRESSES_SINCE || server.raft().members().len() == 1;
         outdated.extras |= lists_ingresses != extras.lists_ingresses;
         if !outdated.is_empty() || level != former_level {
-            if outdated.extras || extras.lacks_key {
-                extras = server.derive_extras(&state, lists_ingresses);
-            }
+            let has_outdated_extras = outdated.extras || extras.lacks_key;
             let (routes, hash) = derived.update(&state, &server.config.api_hosts, std::mem::take(&mut outdated));
+            let unrouted = if lists_ingresses { without_route(unused_hosts(&state), &routes) } else { Vec::new() };
+            if has_outdated_extras || unrouted != extras.unrouted {
+                extras = server.derive_extras(&state, lists_ingresses, unrouted);
+            }
             let table = SharedRoutes { routes, extras: Arc::clone(&extras.extras) };
             let hash = if level >= PARTIAL_HASHES_SINCE { hash_of(&(hash, extras.hash)) } else { whole_hash(&table) };
             publisher.offer(TableVersion { index: state.index(), hash }, table);
@@ -112,6 +118,31 @@ pub async fn publish(server: Arc<Server>) {
             }
         }
     }
+}
+
+/// The hosts whose certificates are kept although no route asks for them.
+fn unused_hosts(state: &State) -> Vec<Text> {
+    let unused = state.objects::<StoredCertificate>().filter(|row| row.issued.is_some() && row.unused_since.is_some());
+    unused.map(|row| row.host.clone()).collect()
+}
+
+/// Keeps the hosts that share no name with a route. Their certificates only let visitors see the 404. Any other unused certificate would
+/// hide that of a wildcard, or give HTTPS to a route that has not asked for it.
+fn without_route(mut hosts: Vec<Text>, routes: &[Arc<Route>]) -> Vec<Text> {
+    if hosts.is_empty() {
+        return hosts;
+    }
+    let routed: BTreeSet<&str> = routes.iter().flat_map(|route| &route.block.hosts).map(|host| &**host).collect();
+    if routed.contains(ANY_HOST) {
+        return Vec::new();
+    }
+    let routed_parents: BTreeSet<&str> = routed.iter().filter_map(|host| Some(host.split_once('.')?.1)).collect();
+    hosts.retain(|host| match host.split_once('.') {
+        Some(("*", parent)) => !routed_parents.contains(parent),
+        Some((_, parent)) if routed.contains(format!("*.{parent}").as_str()) => false,
+        _ => !routed.contains(&**host),
+    });
+    hosts
 }
 
 /// The hash that servers of earlier levels give the table. The leader ends a drain when nodes report its hash, whoever sent the table.
@@ -175,10 +206,13 @@ impl Server {
         self.config.ingress_nodes.as_ref().is_none_or(|allowed| allowed.contains(&node.id))
     }
 
-    fn derive_extras(&self, state: &State, lists_ingresses: bool) -> DerivedExtras {
-        let served = self.served_certificates(state);
+    fn derive_extras(&self, state: &State, lists_ingresses: bool, unrouted: Vec<Text>) -> DerivedExtras {
+        let mut served = self.served_certificates(state);
         let in_use = state.objects::<StoredCertificate>().filter(|row| row.issued.is_some() && row.unused_since.is_none());
         let lacks_key = served.certificates.len() < in_use.count();
+        // A key from the backup of another cluster never opens, and nothing replaces an unused one. So these do not count as lacking.
+        let unused = unrouted.iter().filter_map(|host| state.object::<StoredCertificate>(host));
+        served.certificates.extend(unused.filter_map(|row| self.served_certificate(state, row)));
         let mut extras = TableExtras {
             certificates: served.certificates.into_iter().map(certificate).collect(),
             challenges: Vec::new(),
@@ -191,7 +225,7 @@ impl Server {
             extras.challenges.push(Challenge::Http01 { token, key_authorization });
         }
         extras.challenges.extend(served.alpn_challenges.into_iter().map(certificate).map(Challenge::TlsAlpn01));
-        DerivedExtras { hash: hash_of(&extras), extras: Arc::new(extras), lacks_key, lists_ingresses }
+        DerivedExtras { hash: hash_of(&extras), extras: Arc::new(extras), lacks_key, lists_ingresses, unrouted }
     }
 }
 
@@ -204,6 +238,25 @@ mod tests {
     use super::*;
     use crate::ingress::api_hosts::api_route;
     use pannier_rpc::ingress::RouteTable;
+
+    #[test]
+    fn an_unused_certificate_is_served_only_while_no_route_shares_a_name_with_it() {
+        for (unused, routed, is_served) in [
+            ("shop.example.org", "blog.example.org", true),
+            ("shop.example.org", "*.shop.example.org", true),
+            ("*.example.org", "example.org", true),
+            ("intranet", "blog.example.org", true),
+            ("shop.example.org", "shop.example.org", false),
+            ("shop.example.org", "*.example.org", false),
+            ("shop.example.org", "*", false),
+            ("*.example.org", "shop.example.org", false),
+            ("*.example.org", "*.example.org", false),
+        ] {
+            let routes = [Arc::new(api_route(&[routed.into()]).unwrap())];
+            let served = without_route(vec![unused.into()], &routes);
+            assert_eq!(served.len(), usize::from(is_served), "{unused} beside a route for {routed}");
+        }
+    }
 
     #[test]
     fn the_whole_hash_is_that_of_the_table_of_earlier_releases() {
