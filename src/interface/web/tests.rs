@@ -14,9 +14,14 @@ use tower::ServiceExt as _;
 use super::{ApiHandler, Site, Viewer, test_states};
 use pannier_auth::Principal;
 use pannier_model::endpoint::Endpoints;
+use pannier_model::group::VolumeRequest;
 use pannier_model::security::Access;
+use pannier_model::standby::{Failover, Loss, LossEnd, Standby, StandbyPolicy};
 use pannier_model::task_event::EventBody;
-use pannier_model::{AllocClientStatus, AllocationUpdate, JobType, TaskEvent, TaskRunState, TaskState, TaskStates, fixtures};
+use pannier_model::{
+    AllocClientStatus, AllocationUpdate, JobType, NodeId, TaskEvent, TaskRunState, TaskState, TaskStates, Volume, VolumeId, fixtures,
+};
+use pannier_state::objects::Write;
 use pannier_state::{Command, State, Store};
 use pannier_util::clock::Timestamp;
 
@@ -200,6 +205,28 @@ async fn a_project_needs_no_main_job() {
         let (_, page) = get(&state, "/ui/projects/shop@default").await;
         assert!(page.contains(expected) && !page.contains("scale-job"), "{page}");
     }
+}
+
+#[tokio::test]
+async fn a_project_shows_the_conditions_of_its_own_volumes() {
+    let now = Timestamp::now();
+    let mut state = State::default();
+    state.add_node(1, now);
+    let mut job = fixtures::job("shop", JobType::Service, 1);
+    job.meta.insert(pannier_model::project::PROJECT_KEY.into(), "shop".into());
+    let request = VolumeRequest { name: "data".into(), kind: "host".into(), source: "shop_data".into(), ..VolumeRequest::default() };
+    job.groups[0].volumes.insert("data".into(), request);
+    for (id, name) in [(VolumeId(1), "shop_data"), (VolumeId(2), "bank_data")] {
+        let loss = Loss { copied_at: now, last_seen_at: now, end: LossEnd::At(now) };
+        let mut standby = Standby::new(StandbyPolicy::default(), id);
+        standby.failovers.push(Failover { from: NodeId(2), from_name: "n2".into(), from_copy: 0, at: now, loss: Some(loss) });
+        let volume = Volume::new(id, "default".into(), name.into(), NodeId(1), now);
+        state.must(Write::put(Volume { standby: Some(standby.into()), ..volume }).into());
+    }
+    state.register(job, now);
+    let (_, page) = get(&state, "/ui/projects/shop@default").await;
+    assert!(page.contains("Volume shop_data has failed over"), "{page}");
+    assert!(!page.contains("bank_data"), "{page}");
 }
 
 #[tokio::test]

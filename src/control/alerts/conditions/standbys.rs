@@ -3,10 +3,10 @@
 use super::Conditions;
 use super::volume_copies::about;
 use super::volumes::whole_seconds;
-use pannier_model::VolumeId;
 use pannier_model::condition::{Condition, ConditionKind};
 use pannier_model::standby::{Failover, LOSS_SHOWN, Loss, Readiness};
 use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::{NodeId, NodeStatus, VolumeId};
 use pannier_state::State;
 use pannier_state::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
@@ -38,8 +38,13 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
                 continue;
             }
             let place = left.map(|left| format!(", in {}", left.copy.path)).unwrap_or_default();
+            let export = if left.is_some() && is_away(state, *from) {
+                format!(". The export works once {from_name} is back")
+            } else {
+                String::new()
+            };
             causes.push(format!(
-                "it went on from a copy of {}. What was written after that is only on {from_name}{place}; {}",
+                "it went on from a copy of {}. What was written after that is only on {from_name}{place}; {}{export}",
                 whole_seconds(loss.copied_at),
                 end_of(loss)
             ));
@@ -54,6 +59,10 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
             found.add(Condition { since, ..about(state, volume, ConditionKind::VolumeFailedOver, "has failed over", &cause, &commands) });
         }
     }
+}
+
+fn is_away(state: &State, node: NodeId) -> bool {
+    state.node(node).is_none_or(|node| node.status != NodeStatus::Ready || node.is_suspect || node.is_awaited())
 }
 
 /// Whether the volume, or the whole cluster, has come back from a backup after this time.

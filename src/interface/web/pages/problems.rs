@@ -1,13 +1,16 @@
 //! What is wrong with a job or with the cluster: the cause, its effects, and commands that help.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 
 use super::alerts;
+use super::jobs::details::is_volume_of;
 use crate::components::{self, Severity};
 use crate::page_context::PageContext;
 use pannier_auth::{Capability, Resource};
 use pannier_model::condition::ConditionKind;
-use pannier_model::{JobKey, JobType};
+use pannier_model::{Job, JobKey, JobType};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::alert::{AffectedJob, Condition};
 use pannier_wire::types::job::JobCondition;
@@ -85,6 +88,19 @@ pub fn of_cluster(context: &PageContext, all: &[Condition]) -> Markup {
             (components::section("More problems", &note, &html! {}, &components::table(&headings, &rows)))
         }
     }
+}
+
+/// The conditions of the volumes that these jobs ask for.
+pub async fn of_volumes(context: &PageContext, jobs: &[&Job]) -> Markup {
+    let ids: BTreeSet<String> =
+        context.state.volumes().filter(|volume| is_volume_of(volume, jobs)).map(|volume| volume.id.to_string()).collect();
+    // Listing the conditions is costly in a large cluster.
+    if ids.is_empty() {
+        return html! {};
+    }
+    let mut conditions = alerts::conditions(context).await;
+    conditions.retain(|condition| ids.contains(&condition.volume_id));
+    of_cluster(context, &conditions)
 }
 
 fn is(condition: &Condition, kind: ConditionKind) -> bool {

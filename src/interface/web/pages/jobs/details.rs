@@ -8,7 +8,7 @@ use crate::components::{self, Severity};
 use crate::pages::{backups, volumes};
 use pannier_api::VisibleState;
 use pannier_model::plan::PlacementMetrics;
-use pannier_model::{EvalStatus, Job};
+use pannier_model::{EvalStatus, Job, Volume};
 
 const MAX_ROWS: usize = 20;
 const MAX_DECISIONS: usize = 8;
@@ -74,11 +74,7 @@ pub fn scaling(state: &VisibleState, job: &Job) -> Markup {
 }
 
 pub fn volumes(state: &VisibleState, jobs: &[&Job]) -> Markup {
-    let is_named = |namespace: &str, name: &str| {
-        let groups = jobs.iter().filter(|job| *job.key.namespace == *namespace).flat_map(|job| &job.groups);
-        groups.flat_map(|group| group.volumes.values()).any(|request| request.names(name))
-    };
-    let own = state.volumes().filter(|volume| !volume.is_deleted() && is_named(&volume.namespace, &volume.name));
+    let own = state.volumes().filter(|volume| is_volume_of(volume, jobs));
     let rows = html! {
         @for volume in own.take(MAX_ROWS) {
             @let shown = state.describe_volume(volume);
@@ -91,6 +87,12 @@ pub fn volumes(state: &VisibleState, jobs: &[&Job]) -> Markup {
     };
     let headings = html! { th { "Volume" } th { "State" } th class="number" { "Last backup" } };
     html! { @if !rows.0.is_empty() { (components::section("Volumes", "", &html! {}, &components::table(&headings, &rows))) } }
+}
+
+/// Whether one of the jobs asks for the volume, and it is not deleted.
+pub fn is_volume_of(volume: &Volume, jobs: &[&Job]) -> bool {
+    let groups = jobs.iter().filter(|job| *job.key.namespace == *volume.namespace).flat_map(|job| &job.groups);
+    !volume.is_deleted() && groups.flat_map(|group| group.volumes.values()).any(|request| request.names(&volume.name))
 }
 
 /// The job's evaluations, newest first.

@@ -7,7 +7,7 @@ use crate::charts::Range;
 use crate::page_context::PageContext;
 use crate::pages::jobs::facts::{self, Tab};
 use crate::pages::jobs::{details, job, version_history};
-use crate::pages::{ingress, project_variables, sources};
+use crate::pages::{ingress, problems, project_variables, sources};
 use crate::{Search, components, layout, project_api};
 use pannier_model::JobKey;
 
@@ -21,11 +21,12 @@ pub async fn render(context: &PageContext, key: &JobKey, search: &Search) -> Opt
     let jobs = super::without_removed(super::jobs_of(state, key));
     let first = *jobs.first()?;
     let address = super::address(key);
-    let (status, history, variables, containers) = tokio::join!(
+    let (status, history, variables, containers, volume_problems) = tokio::join!(
         project_api::status(context, key),
         project_api::releases(context, key),
         Box::pin(project_variables::section(context, &key.namespace, &key.id)),
         Box::pin(services::render(context, &jobs, Range::of(&search.range), &address)),
+        Box::pin(problems::of_volumes(context, &jobs)),
     );
     let current = status.ok().and_then(|status| status.current_release);
     let latest = history.as_ref().ok().and_then(|history| history.first());
@@ -40,6 +41,7 @@ pub async fn render(context: &PageContext, key: &JobKey, search: &Search) -> Opt
         (facts::tabs(first, Tab::Services))
         @if let Some(release) = latest { (releases::lead(context, key, release)) }
         @for own in &jobs { (job::trouble(&state.job_condition(own))) (crate::restarts::render(context, &own.key)) }
+        (volume_problems)
         (service_table::render(state, &jobs))
         (releases::section(key, history.as_deref(), current))
         div class="split" id="settings" { (variables) (ingress::hosts(context, &jobs, &address)) }
