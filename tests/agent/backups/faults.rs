@@ -36,7 +36,9 @@ fn a_bad_target_fails_the_backup_and_is_shown() {
     agent.wait_count("shop", "running", 1);
     agent.wait("the data", || data(agent, "db").join("rows").exists());
     assert_fails(BACKUP, "backup_dirs");
-    assert!(agent.cli_ok(&["status"]).contains("the last backup has failed"));
+    let shown = agent.cli_ok(&["status"]);
+    assert!(shown.contains("have a problem") && shown.contains("  pannier volume backup "), "{shown}");
+    assert_eq!(shown.matches("the last backup has failed").count(), 1, "{shown}");
     for address in ["/ui/", "/ui/volumes"] {
         let (_, page) = agent.try_request("GET", address, "").unwrap();
         assert!(page.contains("the last backup has failed") && !page.contains("No problems"), "{page}");

@@ -264,7 +264,10 @@ impl Backups {
     /// After the clock was set back, the age of the last backup is unknown, so one is due at once.
     pub fn next_backup(&self, now: Timestamp) -> Option<Timestamp> {
         let policy = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore)?;
-        let due = if self.settled_at.is_ahead_of(now) { now } else { policy.next_after(self.settled_at)? };
+        // A backup that has saved nothing leaves the schedule unfulfilled, whoever has started it.
+        let is_unsaved = self.last_run.as_ref().is_some_and(|last| !last.is_restore && last.started_at > self.settled_at);
+        let is_due = self.settled_at.is_ahead_of(now) || (is_unsaved && self.failure.is_some());
+        let due = if is_due { now } else { policy.next_after(self.settled_at)? };
         let retry = |failure: &BackupFailure| failure.at + backoff::doubled(FIRST_RETRY, LONGEST_RETRY, failure.count.saturating_sub(1));
         Some(self.failure.as_ref().filter(|failure| !failure.at.is_ahead_of(now)).map_or(due, |failure| due.max(retry(failure))))
     }

@@ -22,15 +22,20 @@ pub(super) fn add_backups(found: &mut Conditions, state: &State) {
         let Some(cause) = backup_problem(row) else { continue };
         let since = row.failure.as_ref().map(|failure| failure.at);
         let kind = ConditionKind::BackupFailed;
+        let can_retry = row.failure.is_some() && !row.awaits_restore;
         let BackupSubject::Volume(id) = row.subject else {
-            let (title, commands) = ("The backups of the cluster's state have a problem", ["pannier operator backup status".to_owned()]);
+            let title = "The backups of the cluster's state have a problem";
+            let mut commands = vec!["pannier operator backup status".to_owned()];
+            commands.extend(can_retry.then(|| "pannier operator backup run".to_owned()));
             found.add(Condition { since, ..condition(kind, Subject::Cluster, "", title, &cause, &commands) });
             continue;
         };
         let Some(volume) = state.volume(id).filter(|volume| !volume.is_deleted() && !state.is_out_of_service(volume)) else { continue };
         let subject = Subject::Volume { namespace: volume.namespace.clone(), id };
         let title = format!("The backups of volume {} have a problem", super::volumes::title_of(volume));
-        let commands = [format!("pannier volume backups{} {}", namespace_flag(&volume.namespace), id.short())];
+        let command = |name: &str| format!("pannier volume {name}{} {}", namespace_flag(&volume.namespace), id.short());
+        let mut commands = vec![command("backups")];
+        commands.extend(can_retry.then(|| command("backup")));
         let jobs = state.jobs_of_volume(volume).into_iter().filter(|job| job.parent_id.is_none()).map(|job| job.key.clone()).collect();
         found.add(Condition { since, jobs, ..condition(kind, subject, &volume.name, &title, &cause, &commands) });
     }

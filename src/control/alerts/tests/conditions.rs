@@ -266,6 +266,8 @@ fn backups_certificates_and_channels_report_their_failures() {
         writes: vec![Write::put(backups).into(), Write::put(certificate).into(), Write::put(channel).into()],
     });
     assert_eq!(found(&state, 2), ["backup-failed", "certificate-expiring", "channel-failing"]);
+    let failed = Conditions::list(&state, &Observations::default(), at(2)).iter().next().unwrap().clone();
+    assert!(failed.commands.iter().any(|command| command.ends_with("operator backup run")), "{failed:?}");
 }
 
 #[test]

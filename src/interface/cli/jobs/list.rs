@@ -189,6 +189,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         VolumeUnavailable,
         VolumeFailedOver,
         StandbyFailing,
+        BackupFailed,
         NodeCloned,
         DiskFilling,
         MemoryLow,
@@ -219,7 +220,9 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
     let mut lines = Vec::new();
     for condition in found.by_ref().take(MAX_LISTED) {
         lines.push(style.paint(Paint::Bad, &printable(&condition.title)));
-        lines.extend([&condition.cause].into_iter().chain(&condition.commands).map(|line| format!("  {}", printable(line))));
+        // The section `Backups` has the cause of a failed backup.
+        let cause = (condition.kind != BackupFailed.name()).then_some(&condition.cause);
+        lines.extend(cause.into_iter().chain(&condition.commands).map(|line| format!("  {}", printable(line))));
     }
     lines.extend(found.next().map(|_| "`pannier alert list` shows more of these".to_owned()));
     lines.join("\n")

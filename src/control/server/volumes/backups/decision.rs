@@ -6,7 +6,7 @@ use super::{local, scopes};
 use pannier_model::backup_worker::Expectation;
 use pannier_model::node::NodeEventKind;
 use pannier_model::volume::{VolumeOperation, VolumeStatus};
-use pannier_model::volume_backup::{BackupProgress, BackupRun, BackupStep, BackupSubject, BackupTask, Backups, LeftCopy};
+use pannier_model::volume_backup::{BackupFailure, BackupProgress, BackupRun, BackupStep, BackupSubject, BackupTask, Backups, LeftCopy};
 use pannier_model::{NodeId, NodeStatus, Volume};
 use pannier_state::State;
 use pannier_state::objects::{AnyWrite, Write};
@@ -119,7 +119,20 @@ fn next_backup(state: &State, row: &Backups, now: Timestamp) -> Option<Timestamp
     let attempted_at = row.last_run.as_ref().filter(|run| !run.is_restore).map_or(failure.at, |run| run.started_at);
     // After the clock was set back, every new attempt would seem to be older than the return.
     let has_returned = returned_at(state, row).is_some_and(|at| attempted_at < at && at <= now);
-    if has_returned { Backups { failure: None, ..row.clone() }.next_backup(now) } else { row.next_backup(now) }
+    if !has_returned {
+        return row.next_backup(now);
+    }
+    let long_ago = BackupFailure { at: Timestamp(0), ..failure.clone() };
+    Backups { failure: Some(long_ago), ..row.clone() }.next_backup(now)
+}
+
+/// Keeps the running backup from being retried after it is cancelled. One that the schedule asks for stays due.
+pub(super) fn without_retry(mut row: Backups, now: Timestamp) -> Backups {
+    let is_early = Backups { failure: None, ..row.clone() }.next_backup(now).is_some_and(|due| due > now);
+    if let Some(run) = row.run.as_ref().filter(|run| is_early && !run.is_restore() && run.local.is_none()) {
+        row.settled_at = run.started_at;
+    }
+    row
 }
 
 /// When the volume's node last registered after it was away. `None` while it is away.

@@ -7,6 +7,7 @@ use super::decision::{self, Step, decide};
 use super::local::{self, LocalError};
 use super::node_choice::node_for_copy;
 use pannier_model::backup_policy::{BackupPolicy, BackupTarget};
+use pannier_model::backup_worker::Expectation;
 use pannier_model::group::VolumeRequest;
 use pannier_model::node::{Node, NodeEvent, NodeEventKind};
 use pannier_model::volume::{MKDIR_PLUGIN, VolumeOperation, VolumeStatus, plugin_attribute};
@@ -92,6 +93,29 @@ fn missed_times_give_one_backup_and_failures_are_repeated_with_growing_pauses() 
     assert!(round(&mut state, minute(now)));
     end(&mut state, saved(), minute(now));
     assert_eq!((row(&state).failure, decide(&state, minute(now)).next), (None, Some(minute(6 * DAY))));
+}
+
+#[test]
+fn a_failed_manual_backup_is_retried_without_force_unless_it_was_cancelled() {
+    let mut state = scheduled();
+    assert!(round(&mut state, minute(DAY)));
+    end(&mut state, saved(), minute(DAY));
+    let (start, retry) = (minute(DAY + 10), minute(DAY + 11));
+    let forced = Backups { run: decision::backup_run(&row(&state), Some(NodeId(1)), false, true, start), ..row(&state) };
+
+    let mut cancelled = state.clone();
+    write(&mut cancelled, decision::without_retry(forced.clone(), start), None);
+    end(&mut cancelled, BackupOutcome::failed("it was cancelled"), start);
+    assert_eq!(decide(&cancelled, start).next, Some(minute(2 * DAY)));
+    assert_eq!(decision::without_retry(forced.clone(), minute(2 * DAY)), forced, "the schedule asks for a backup");
+
+    write(&mut state, forced, None);
+    end(&mut state, BackupOutcome::failed("no"), start);
+    assert_eq!(row(&state).next_backup(start), Some(retry));
+    assert!(!round(&mut state, start) && round(&mut state, retry));
+    assert!(matches!(row(&state).run.unwrap().task, BackupTask::Save { expectation: Expectation::Existing, .. }));
+    end(&mut state, saved(), retry);
+    assert_eq!((row(&state).failure, decide(&state, retry).next), (None, Some(minute(2 * DAY))));
 }
 
 #[test]
