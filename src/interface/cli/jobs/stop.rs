@@ -88,7 +88,7 @@ impl StopArgs {
             let mut job = if self.detach { None } else { Some(StoppingJob::observe(target).await?) };
             let response = target.client.stop_job(&target.id, &options).await?;
             // The timeout ends only the report, because the remaining jobs must still be stopped.
-            match timeout(time_left(), self.report(&session, target, &response, job.as_mut())).await {
+            match timeout(time_left(), Box::pin(self.report(&session, target, &response, job.as_mut()))).await {
                 Ok(Err(error)) if !(is_closed_pipe(&error) || (self.wait && follow::is_collected(&error))) => return Err(error),
                 _ => stopping.extend(job),
             }
