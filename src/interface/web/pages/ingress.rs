@@ -66,8 +66,8 @@ pub fn hosts(context: &PageContext, jobs: &[&Job], back: &str) -> Markup {
     };
     let content = match routes.is_empty() {
         true => components::empty(
-            "The project has no host.",
-            &html! { p { "Give a service " code { "hosts" } " in " code { "x-pannier" } "." } },
+            "The project serves no host.",
+            &html! { p { "That needs a running service with " code { "hosts" } " in " code { "x-pannier" } "." } },
         ),
         false => components::table(&html! { th { "Address" } th { "Actions" } }, &rows),
     };
