@@ -17,7 +17,10 @@ const SAMPLES: usize = 12;
 /// Failures must span this long.
 const LASTING: Duration = Duration::from_secs(10);
 
-/// A route whose failures alternate with successes has recovered this long after its last failure.
+/// Failures that have come back this often are expected to come back again. Others end with the first interval without one.
+const RELAPSES: usize = 2;
+
+/// A route with [`RELAPSES`] has recovered this long after its last failure.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// The time to recover if no request has succeeded since. A quiet site is not repaired just because nobody visits it.
@@ -151,24 +154,33 @@ impl FailureWindow {
         };
         let failed = |sample: &Sample| sample.causes.iter().filter(is_unusual).map(|failures| failures.count).sum::<u64>();
         let position = self.samples.iter().position(|sample| failed(sample) > 0)?;
-        let first_position = self.samples.iter().rposition(|sample| failed(sample) > 0)?;
-        let (first, last) = (&self.samples[first_position], &self.samples[position]);
+        let (first, last) = (self.samples.iter().rfind(|sample| failed(sample) > 0)?, &self.samples[position]);
         let (failures, successes) = (self.samples.iter().map(failed).sum::<u64>(), requests_in(0..position));
         let is_down = position == 0 && failed(last) == last.requests && !self.may_be_repaired;
         let has_lasted = failures > 1 && first.age >= LASTING + if position == 0 { Duration::ZERO } else { last.age };
         let is_proven = last.age >= LASTING && successes.saturating_mul(failures) >= MISSING_FAILURES * (requests - successes);
-        let recovery = if self.is_outage(position, first_position) { FAILURE_INTERVAL } else { RECOVERY };
+        let recovery = if self.relapses(failed) < RELAPSES { FAILURE_INTERVAL } else { RECOVERY };
         let has_recovered = is_proven || (last.age >= recovery && !is_down);
         let main = *last.causes.iter().filter(is_unusual).max_by_key(|failures| failures.count)?;
         (has_lasted && !has_recovered).then_some(FailingRoute { requests, failures, main })
     }
 
-    /// Whether all requests have failed for a while. An outage begins and ends within an interval, so the samples at these two positions
-    /// may have successes.
-    fn is_outage(&self, newest: usize, oldest: usize) -> bool {
-        let has_only_failures = |sample: &Sample| sample.causes.iter().map(|failures| failures.count).sum::<u64>() == sample.requests;
-        let mut inner_samples = self.samples.iter().take(oldest).skip(newest + 1);
-        inner_samples.all(has_only_failures) && self.samples.range(newest..=oldest).any(has_only_failures)
+    /// How often failures have come back after a pause with a success.
+    fn relapses(&self, failed: impl Fn(&Sample) -> u64) -> usize {
+        let mut relapses = 0;
+        let mut last_failure: Option<Duration> = None;
+        let mut has_success = false;
+        for sample in self.samples.iter().rev() {
+            let has_own_success = sample.requests > sample.causes.iter().map(|failures| failures.count).sum();
+            has_success |= has_own_success;
+            if failed(sample) > 0 {
+                let has_paused = last_failure.is_some_and(|age| age > sample.age + FAILURE_INTERVAL);
+                relapses += usize::from(has_paused && has_success);
+                last_failure = Some(sample.age);
+                has_success = has_own_success;
+            }
+        }
+        relapses
     }
 }
 
@@ -199,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_busy_route_fails_and_recovers_within_seconds() {
-        assert_eq!(verdicts(ServerError, 45, 100, "oxxxxooo"), "---!!!--");
+        assert_eq!(verdicts(ServerError, 45, 100, "oxxxxooo"), "---!!---");
         assert_eq!(verdicts(Unreachable, 1, 1_000, "xxxx"), "--!!");
         assert_eq!(verdicts(Abandoned, 50, 100, "xxxx"), "--!!");
     }
@@ -220,14 +232,15 @@ mod tests {
     }
 
     #[test]
-    fn failures_that_come_back_last_for_a_minute() {
-        assert_eq!(verdicts(Unreachable, 2, 2, "xxxoxo............"), "--!-!!!!!!!!!!!!--");
-        assert_eq!(verdicts(Unreachable, 2, 2, "m.m............"), "--!!!!!!!!!!!!-");
+    fn only_failures_that_come_back_twice_last_for_a_minute() {
+        assert_eq!(verdicts(Unreachable, 2, 2, "mooo....mmooo"), "--------!!---");
+        assert_eq!(verdicts(Unreachable, 2, 2, "xxxoxoxo............"), "--!-!-!!!!!!!!!!!!--");
+        assert_eq!(verdicts(Unreachable, 2, 2, "m.m.m............"), "--!-!!!!!!!!!!!!-");
     }
 
     #[test]
     fn a_quiet_route_fails_until_a_success_or_a_change() {
-        assert_eq!(verdicts(ServerError, 1, 1, "x...o...x...o...x"), "--------!!!!!!!!!");
+        assert_eq!(verdicts(ServerError, 1, 1, "x...o...x...o...x"), "--------!!!!----!");
         for end in ['o', 'c'] {
             assert_eq!(verdicts(ServerError, 1, 1, &format!("x...x..............{end}")), "----!!!!!!!!!!!!!!!-");
         }
