@@ -44,7 +44,9 @@ pub(super) fn for_wanted(wanted: &WantedCertificate, row: Option<&Certificate>, 
     if next.source != source {
         (next.source, next.order, next.failure) = (source, None, None);
     }
-    next.unused_since = None;
+    // A private certificate was kept only for its own kind of route. Visitors of another one would not trust it.
+    let was_unused = next.unused_since.take().is_some();
+    next.issued.take_if(|issued| was_unused && issued.source == CertificateSource::Private && next.source != CertificateSource::Private);
     // A namespace that takes over a host does not get the own certificate of the former one.
     let is_foreign =
         |from: &CertificateSource| matches!(from, CertificateSource::Variable { key, .. } if key.namespace != wanted.job.namespace);
@@ -249,6 +251,7 @@ mod tests {
         let private = Certificate { unused_since: Some(day(1)), ..with_certificate(CertificateSource::Private) };
         assert_eq!(for_unused(&private, day(30)), Step::Wait(Some(day(31))));
         assert_eq!(for_unused(&private, day(31)), Step::Delete);
+        assert_eq!(settle(private, TlsMode::Auto, &accepted(), true, day(2)).0.issued, None, "a public route does not get it");
         let unused = |since| Certificate { unused_since: Some(day(since)), ..from_ca() };
         assert_eq!(for_unused(&from_ca(), day(1)), Step::Store(Box::new(unused(1))));
         assert_eq!(for_unused(&unused(1), day(30)), Step::Wait(Some(day(31))));
