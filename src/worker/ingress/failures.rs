@@ -17,10 +17,11 @@ const SAMPLES: usize = 12;
 /// Failures must span this long.
 const LASTING: Duration = Duration::from_secs(10);
 
-/// Failures that have come back this often are expected to come back again. Others end with the first interval without one.
-const RELAPSES: usize = 2;
+/// A route that has begun to fail this often within [`RECOVERY_WITHOUT_PROOF`] is unstable. Others recover with the first interval without
+/// a failure.
+const UNSTABLE_ONSETS: usize = 3;
 
-/// A route with [`RELAPSES`] has recovered this long after its last failure.
+/// An unstable route has recovered this long after its last failure.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// The time to recover if no request has succeeded since. A quiet site is not repaired just because nobody visits it.
@@ -73,6 +74,9 @@ pub struct FailureWindow {
     samples: VecDeque<Sample>,
     /// Whether the route has changed since its last request.
     may_be_repaired: bool,
+    is_failing: bool,
+    /// How long ago the route began to fail, for each recent time.
+    onsets: Vec<Duration>,
 }
 
 struct Sample {
@@ -140,7 +144,14 @@ impl FailureWindow {
             self.samples.truncate(SAMPLES - 1);
             self.samples.push_front(Sample { age: Duration::ZERO, requests, causes });
         }
-        self.judge()
+        self.onsets.iter_mut().for_each(|age| *age += FAILURE_INTERVAL);
+        self.onsets.retain(|age| *age < RECOVERY_WITHOUT_PROOF);
+        let verdict = self.judge();
+        if verdict.is_some() && !self.is_failing {
+            self.onsets.push(Duration::ZERO);
+        }
+        self.is_failing = verdict.is_some();
+        verdict
     }
 
     fn judge(&self) -> Option<FailingRoute> {
@@ -159,28 +170,10 @@ impl FailureWindow {
         let is_down = position == 0 && failed(last) == last.requests && !self.may_be_repaired;
         let has_lasted = failures > 1 && first.age >= LASTING + if position == 0 { Duration::ZERO } else { last.age };
         let is_proven = last.age >= LASTING && successes.saturating_mul(failures) >= MISSING_FAILURES * (requests - successes);
-        let recovery = if self.relapses(failed) < RELAPSES { FAILURE_INTERVAL } else { RECOVERY };
+        let recovery = if self.onsets.len() < UNSTABLE_ONSETS { FAILURE_INTERVAL } else { RECOVERY };
         let has_recovered = is_proven || (last.age >= recovery && !is_down);
         let main = *last.causes.iter().filter(is_unusual).max_by_key(|failures| failures.count)?;
         (has_lasted && !has_recovered).then_some(FailingRoute { requests, failures, main })
-    }
-
-    /// How often failures have come back after a pause with a success.
-    fn relapses(&self, failed: impl Fn(&Sample) -> u64) -> usize {
-        let mut relapses = 0;
-        let mut last_failure: Option<Duration> = None;
-        let mut has_success = false;
-        for sample in self.samples.iter().rev() {
-            let has_own_success = sample.requests > sample.causes.iter().map(|failures| failures.count).sum();
-            has_success |= has_own_success;
-            if failed(sample) > 0 {
-                let has_paused = last_failure.is_some_and(|age| age > sample.age + FAILURE_INTERVAL);
-                relapses += usize::from(has_paused && has_success);
-                last_failure = Some(sample.age);
-                has_success = has_own_success;
-            }
-        }
-        relapses
     }
 }
 
@@ -232,10 +225,12 @@ mod tests {
     }
 
     #[test]
-    fn only_failures_that_come_back_twice_last_for_a_minute() {
+    fn only_an_unstable_route_stays_failing_for_a_minute() {
         assert_eq!(verdicts(Unreachable, 2, 2, "mooo....mmooo"), "--------!!---");
         assert_eq!(verdicts(Unreachable, 2, 2, "xxxoxoxo............"), "--!-!-!!!!!!!!!!!!--");
-        assert_eq!(verdicts(Unreachable, 2, 2, "m.m.m............"), "--!-!!!!!!!!!!!!-");
+        assert_eq!(verdicts(Unreachable, 2, 2, "m.m.m.m............"), "--!-!-!!!!!!!!!!!!-");
+        let crash_loop = verdicts(Unreachable, 2, 2, &"xxxxoooooo".repeat(4));
+        assert_eq!(crash_loop, "--!!------!!!!------!!!!!!!!--!!!!!!!!--");
     }
 
     #[test]
