@@ -344,7 +344,8 @@ mod tests {
 
     #[test]
     fn a_rollback_is_a_problem_although_its_job_runs() {
-        let (title, cause) = ("Project shop was rolled back".to_owned(), "release 8 failed".to_owned());
+        let title = "Project shop was rolled back".to_owned();
+        let cause = "release 8 failed".to_owned();
         let condition = Condition { kind: "rolled-back".into(), job_id: "shop".into(), title, cause, ..Default::default() };
         assert_eq!(other_problems(&[condition], Style::PLAIN), "Project shop was rolled back\n  release 8 failed");
     }

@@ -100,7 +100,8 @@ fn a_failed_manual_backup_is_retried_without_force_unless_it_was_cancelled() {
     let mut state = scheduled();
     assert!(round(&mut state, minute(DAY)));
     end(&mut state, saved(), minute(DAY));
-    let (start, retry) = (minute(DAY + 10), minute(DAY + 11));
+    let start = minute(DAY + 10);
+    let retry = minute(DAY + 11);
     let forced = Backups { run: decision::backup_run(&row(&state), Some(NodeId(1)), false, true, start), ..row(&state) };
 
     let mut cancelled = state.clone();
