@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub const FIRST_LEVEL: u32 = 1;
 
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
-pub const LEVEL: u32 = 18;
+pub const LEVEL: u32 = 19;
 
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
