@@ -1,12 +1,13 @@
 //! Converts the servers' route table to the one for this node's proxy.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use super::loop_guard::LoopGuard;
 use crate::configuration::config_ingress::network;
+use pannier_ingress::Peer;
 use pannier_ingress::table::{self, Confidential, SharedTable};
-use pannier_ingress::{Peer, RefusedPorts};
 use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::ingress::{Delivery, Protocol, Sticky};
 use pannier_model::{AllocId, NodeId, Text};
@@ -15,48 +16,25 @@ use pannier_rpc::route_change::SharedRoutes;
 use pannier_server::ingress::API_ROUTE;
 use pannier_util::splice::Splice;
 
-/// What this node must know about itself to send no request to its own services.
-#[derive(Clone, Copy)]
-pub struct OwnNode<'a> {
-    pub id: NodeId,
-    pub ports: &'a [u16],
-}
-
-impl OwnNode<'_> {
-    /// `None` if the address would lead to something else than the instance.
-    fn address_of(self, instance: &Instance) -> Option<SocketAddr> {
-        let address: SocketAddr = instance.address.parse().ok()?;
-        let is_wrong =
-            if instance.node == self.id { self.ports.contains(&address.port()) } else { address.ip().to_canonical().is_loopback() };
-        (!is_wrong).then_some(address)
-    }
-}
-
 /// Converts only what differs from the last table.
 #[derive(Default)]
 pub struct Converter {
     last: Arc<SharedRoutes>,
-    /// The ports that no route of the last table may lead to.
-    ports: Vec<u16>,
+    /// The guard with which the last table was converted.
+    guard: Option<LoopGuard>,
     /// The result for each route of the last table.
     routes: Vec<Option<Arc<table::Route>>>,
     certificates: Arc<Vec<table::Certificate>>,
 }
 
 impl Converter {
-    pub fn convert(&mut self, table: &Arc<SharedRoutes>, own: OwnNode<'_>, refused: &[RefusedPorts]) -> SharedTable {
-        // A route to the `listen` port of another one would enter it from this node's address, and so pass its `allow_from`. A refused
-        // port is not opened, and must not hide the instance that has it.
-        let is_opened = |port: &u16| *port != 0 && RefusedPorts::reason(refused, *port).is_none();
-        let ports: Vec<u16> =
-            table.routes.iter().map(|route| route.block.listen).filter(is_opened).chain(own.ports.iter().copied()).collect();
+    pub fn convert(&mut self, table: &Arc<SharedRoutes>, guard: &LoopGuard) -> SharedTable {
         let extras = &table.extras;
-        if ports != self.ports || extras.maintenance != self.last.extras.maintenance {
-            *self = Self { ports, ..Self::default() };
+        if self.guard.as_ref() != Some(guard) || extras.maintenance != self.last.extras.maintenance {
+            *self = Self { guard: Some(guard.clone()), ..Self::default() };
         }
-        let own = OwnNode { id: own.id, ports: &self.ports };
         let change = Splice::between(&self.last.routes, &table.routes).map(|of_servers| {
-            let mut converted = route(&of_servers, own)?;
+            let mut converted = route(&of_servers, guard)?;
             converted.maintenance = notices(&converted, &extras.maintenance);
             Some(Arc::new(if converted.id == API_ROUTE { to_agent(converted) } else { converted }))
         });
@@ -109,10 +87,10 @@ pub fn allocation_of(instance: &str) -> Option<AllocId> {
 }
 
 /// `None` if a restriction cannot be read.
-fn route(route: &Route, own: OwnNode<'_>) -> Option<table::Route> {
+fn route(route: &Route, guard: &LoopGuard) -> Option<table::Route> {
     let block = &route.block;
     let instance = |instance: &Instance| {
-        let address = own.address_of(instance)?;
+        let address = guard.address_of(instance)?;
         Some(table::Instance { id: format!("{}/{}", instance.allocation, address.port()), address, is_canary: instance.is_canary })
     };
     let user = |(name, hash): (&Text, &Text)| table::User { name: name.to_string(), bcrypt_hash: Confidential(hash.to_string()) };
@@ -154,7 +132,7 @@ fn route(route: &Route, own: OwnNode<'_>) -> Option<table::Route> {
         basic_auth: block.basic_auth.iter().map(user).collect(),
         forward_auth: block.forward_auth.as_ref().map(|auth| table::ForwardAuth {
             url: format!("http://{}{}", auth.service, auth.path),
-            addresses: Some(route.authorizers.iter().filter_map(|instance| own.address_of(instance)).collect()),
+            addresses: Some(route.authorizers.iter().filter_map(|instance| guard.address_of(instance)).collect()),
             copy_headers: strings(&auth.copy_headers),
         }),
         redirect: block.redirect.as_ref().map(|redirect| table::Redirect {
@@ -216,10 +194,9 @@ fn pairs(headers: &BTreeMap<Text, Text>) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use pannier_ingress::{Listener, RefusedPorts, Settings};
     use pannier_model::JobKey;
     use pannier_model::ingress::{ForwardAuth, Ingress};
-
-    const OWN: OwnNode<'_> = OwnNode { id: NodeId(1), ports: &[8500] };
 
     fn instances(places: &[(u128, &str)]) -> Vec<Instance> {
         let instance = |(node, address): &(u128, &str)| Instance {
@@ -250,8 +227,18 @@ mod tests {
     }
 
     fn convert(converter: &mut Converter, routes: Vec<Arc<Route>>) -> Vec<Arc<table::Route>> {
-        let refused = [RefusedPorts { ports: vec![20_000], reason: "" }];
-        converter.convert(&Arc::new(SharedRoutes { routes, extras: Arc::default() }), OWN, &refused).routes
+        let address = Ipv4Addr::UNSPECIFIED.into();
+        let name = Ingress::default().listener.to_string();
+        let settings = Settings {
+            directory: "".into(),
+            listeners: vec![Listener { name, address, http_port: None, https_port: None, proxy_protocol: false }],
+            trusted_proxies: Vec::new(),
+            access_log: None,
+            refused_ports: vec![RefusedPorts { ports: vec![20_000], reason: "" }],
+        };
+        let table = Arc::new(SharedRoutes { routes, extras: Arc::default() });
+        let guard = LoopGuard::new(NodeId(1), vec![Ipv4Addr::new(10, 0, 0, 1)], &[(address, 8500).into()]);
+        converter.convert(&table, &guard.with_listen_ports(&table, &settings)).routes
     }
 
     fn sample(block: Ingress, instances: Vec<Instance>, authorizers: Vec<Instance>) -> table::Route {
@@ -270,12 +257,18 @@ mod tests {
     }
 
     #[test]
-    fn own_ports_and_the_loopback_addresses_of_other_nodes_are_left_out() {
-        let places = [(1, "127.0.0.1:8500"), (1, "127.0.0.1:20000"), (2, "127.0.0.1:20001"), (2, "10.0.0.2:8500")];
+    fn own_sockets_and_the_loopback_addresses_of_other_nodes_are_left_out() {
+        let places = [(1, "127.0.0.1:8500"), (1, "127.0.0.1:20000"), (2, "127.0.0.1:20001"), (2, "10.0.0.2:8500"), (1, "10.0.0.1:8500")];
         let converted = sample(Ingress::default(), instances(&places), Vec::new());
         let addresses: Vec<String> = converted.instances.iter().map(|instance| instance.address.to_string()).collect();
         assert_eq!(addresses, ["127.0.0.1:20000", "10.0.0.2:8500"]);
         assert_eq!(allocation_of(&converted.instances[0].id), Some(AllocId(7)));
+    }
+
+    #[test]
+    fn a_container_with_its_own_address_may_use_a_port_of_its_node() {
+        let converted = sample(Ingress::default(), instances(&[(1, "10.72.0.9:8500")]), Vec::new());
+        assert_eq!(converted.instances.len(), 1);
     }
 
     #[test]

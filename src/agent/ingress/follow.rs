@@ -11,10 +11,11 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::LocalIngress;
-use super::convert::{self, Converter, OwnNode};
+use super::convert::{self, Converter};
+use super::loop_guard::LoopGuard;
 use pannier_ingress::{Problem, Subject};
 use pannier_model::{AllocId, NodeId};
-use pannier_network::Protocol;
+use pannier_network::{Protocol, ipv4_addresses};
 use pannier_node::NodeHandle;
 use pannier_rpc::ingress::{IngressReport, REPORT_INTERVAL, TableVersion};
 use pannier_rpc::route_change::{SharedRoutes, VersionedRoutes};
@@ -102,8 +103,14 @@ impl Follower {
                 let _ = tables.changed().await;
                 continue;
             };
-            let converted =
-                converter.convert(&table, OwnNode { id: self.node, ports: &self.ingress.own_ports }, &self.ingress.settings.refused_ports);
+            let guard = match ipv4_addresses() {
+                Ok(addresses) => LoopGuard::new(self.node, addresses, &self.ingress.own_sockets),
+                Err(error) => {
+                    self.fail(&table, &format!("cannot read the addresses of the machine: {error}")).await;
+                    continue;
+                }
+            };
+            let converted = converter.convert(&table, &guard.with_listen_ports(&table, &self.ingress.settings));
             let current: BTreeSet<String> =
                 converted.routes.iter().flat_map(|route| &route.instances).map(|instance| instance.id.clone()).collect();
             if !current.is_subset(&known) {
@@ -116,8 +123,7 @@ impl Follower {
             let problems = match self.ingress.apply(converted, convert::peers(&table, self.node), node.settled_level()).await {
                 Ok(problems) => by_route(&problems, &table),
                 Err(error) => {
-                    self.set_problems(table.routes.iter().map(|route| (route.id.clone(), error.clone())).collect());
-                    sleep(FAILURE_RETRY).await;
+                    self.fail(&table, &error).await;
                     continue;
                 }
             };
@@ -130,6 +136,12 @@ impl Follower {
                 () = sleep(PROBLEM_RETRY), if has_problems => {}
             }
         }
+    }
+
+    /// Reports that the table is not in effect, and waits before the next attempt.
+    async fn fail(&self, table: &SharedRoutes, reason: &str) {
+        self.set_problems(table.routes.iter().map(|route| (route.id.clone(), reason.to_owned())).collect());
+        sleep(FAILURE_RETRY).await;
     }
 
     /// Reports the table as applied, and removes each withdrawn instance from `known` when it is idle. Never returns.

@@ -6,11 +6,12 @@ mod failures;
 mod floating;
 mod follow;
 mod load;
+mod loop_guard;
 mod metrics;
 mod public_ports;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -38,8 +39,8 @@ pub struct LocalIngress {
     /// The proxy leaves the agent's cgroup for this one, so that it survives when that is killed.
     cgroup: Option<PathBuf>,
     listeners: Vec<Bound>,
-    /// The ports of the agent and the proxy. No route may lead to them.
-    own_ports: Vec<u16>,
+    /// The sockets of the agent and the proxy. No route may lead to them.
+    own_sockets: Vec<SocketAddr>,
     /// A dev agent starts the proxy with the first route. Until then, `reserved` keeps its ports.
     proxy: OnceCell<Ingress>,
     reserved: Mutex<Vec<TcpSocket>>,
@@ -86,9 +87,11 @@ impl LocalIngress {
             let urls = addresses(listener).map(|(is_tls, address)| format!("http{}://{address}", if is_tls { "s" } else { "" }));
             info!(listener = listener.name, "the ingress: {}", urls.collect::<Vec<_>>().join(" and "));
         }
-        let of_proxy = listeners.iter().flat_map(addresses).map(|(_, address)| address.port());
+        // The agent may listen at several addresses, so its ports count at all addresses of the machine.
+        let of_agent = config.own_ports().into_iter().map(|port| SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)));
+        let of_proxy = listeners.iter().flat_map(addresses).map(|(_, address)| address);
         Ok(Some(Arc::new(Self {
-            own_ports: config.own_ports().into_iter().chain(of_proxy).collect(),
+            own_sockets: of_agent.chain(of_proxy).collect(),
             settings,
             cgroup,
             listeners,
