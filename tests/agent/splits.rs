@@ -82,5 +82,5 @@ fn routes_from_tags_are_split_unless_canary_tags_keep_the_canaries_apart() {
         waited = begun.elapsed();
         response.is_ok_and(|(status, _)| status == 503)
     });
-    assert!(waited < Duration::from_secs(25), "the request has waited 30 s for an instance");
+    assert!(waited < Duration::from_secs(25), "the request has waited for an instance");
 }

@@ -67,7 +67,7 @@ pub struct Route {
     /// `None`: canaries get a share by their number.
     pub canary: Option<Canary>,
     pub instances: Vec<Instance>,
-    /// Requests and connections that no instance takes wait up to 30 s for one. Not for UDP.
+    /// Requests and connections that no instance takes wait up to 60 s for one. Not for UDP.
     pub expects_instance: bool,
     /// Requests start instances: each waits up to 60 s if `expects_instance` is set, and `Ingress::loads` counts them.
     pub scales: bool,
@@ -252,7 +252,7 @@ pub struct User {
 pub struct ForwardAuth {
     /// `http://` or `https://`. The certificate is verified with the roots of the machine.
     pub url: String,
-    /// The addresses of the URL's host, if it is a service of the cluster. Requests wait up to 30 s for one that works.
+    /// The addresses of the URL's host, if it is a service of the cluster. Requests wait up to 60 s for one that works.
     /// `None`: the proxy resolves the host.
     pub addresses: Option<Vec<SocketAddr>>,
     /// Headers of the admitting response that the instance gets. The client cannot set them.

@@ -108,6 +108,12 @@ impl Balancer {
         members.stable.iter().chain(&members.canaries).any(|instance| !instance.is_skipped())
     }
 
+    /// Whether the route has no instance, and its requests wait for one.
+    pub fn awaits_instance(&self) -> bool {
+        let members = self.members.load();
+        self.outage.expects_instance() && members.stable.is_empty() && members.canaries.is_empty()
+    }
+
     /// Waits before the next attempt of a request that no instance took. Returns `false` if it must fail.
     pub async fn pause(&self, proxy: &Proxy, waits_since: &mut Option<Instant>) -> bool {
         if self.demand.is_on() && self.outage.expects_instance() {

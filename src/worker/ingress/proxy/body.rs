@@ -13,6 +13,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::Instant;
 
 use super::compress::Encoder;
+use super::drain::StreamLease;
 use super::exchange::Exchange;
 use super::instance::{Connection, Lease};
 use super::limits::Timer;
@@ -31,6 +32,8 @@ pub enum BodyError {
     Silent,
     #[error("the body is incomplete")]
     Broken,
+    #[error("the instance has to stop before the end of the body")]
+    Closed,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -181,7 +184,9 @@ impl Uploading {
 /// The body of an instance's response. The request is in flight until this is dropped.
 pub struct Download {
     body: Incoming,
-    pub lease: Lease,
+    pub lease: StreamLease,
+    /// Wakes a stream that is silent when it must end.
+    closed: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
     connection: Option<Connection>,
     is_reusable: bool,
     is_complete: bool,
@@ -200,8 +205,18 @@ impl Download {
         upload: Option<Arc<Upload>>,
         idle_timeout: Duration,
     ) -> Self {
-        let (connection, timer) = (Some(connection), Timer::default());
-        Self { body, lease, connection, is_reusable, is_complete: false, upload, idle_timeout, silent_since: None, timer }
+        Self {
+            body,
+            lease: StreamLease::new(lease),
+            closed: None,
+            connection: Some(connection),
+            is_reusable,
+            is_complete: false,
+            upload,
+            idle_timeout,
+            silent_since: None,
+            timer: Timer::default(),
+        }
     }
 
     /// Whether the whole body of the request was read.
@@ -210,10 +225,20 @@ impl Download {
     }
 
     pub fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
+        if self.lease.streams.are_closed() {
+            return Poll::Ready(Some(Err(BodyError::Closed)));
+        }
         if let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) {
             self.silent_since = None;
             self.is_complete = next.as_ref().is_none_or(|frame| frame.as_ref().is_ok_and(Frame::is_trailers));
             return Poll::Ready(next.map(|frame| frame.map_err(|_| BodyError::Broken)));
+        }
+        // The wait costs an allocation and a lock. A body of known length is seldom silent for long.
+        if self.body.size_hint().exact().is_none() {
+            let closed = self.closed.get_or_insert_with(|| Box::pin(self.lease.closed()));
+            if closed.as_mut().poll(context).is_ready() {
+                return Poll::Ready(Some(Err(BodyError::Closed)));
+            }
         }
         // A stream in both directions is silent only if both are.
         let since = *self.silent_since.get_or_insert_with(Instant::now);

@@ -1,17 +1,14 @@
 //! Counts the requests of a route whose instances are started on demand, and lets them wait for one.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::header::{HeaderValue, RETRY_AFTER};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::outage::{LONGEST_PAUSE, SHORTEST_PAUSE};
+use super::outage::{LONGEST_PAUSE, LONGEST_WAIT, SHORTEST_PAUSE};
 use super::page::Page;
-
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// Further requests fail at once.
 const MAX_WAITING: u32 = 1_000;
@@ -89,6 +86,8 @@ impl Drop for Waiter<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -22,6 +22,7 @@ use tokio_rustls::TlsConnector;
 use super::body::RequestBody;
 use super::connection::Stream;
 use super::delivery::Delivery;
+use super::drain::Streams;
 use super::instance_tls::{self, LenientClose};
 use super::replay::GoAway;
 use super::serve::{BUFFER, MAX_FIELDS};
@@ -89,6 +90,7 @@ pub struct Instance {
     /// Its protocol stays the same once the instance is in use.
     pub delivery: ArcSwap<Delivery>,
     in_flight: AtomicU32,
+    pub streams: Streams,
     tally: Arc<Tally>,
     is_withdrawn: AtomicBool,
     /// Whether somebody waits for `changed`.
@@ -167,6 +169,7 @@ impl Instance {
             target,
             delivery: ArcSwap::default(),
             in_flight: AtomicU32::new(0),
+            streams: Streams::default(),
             tally,
             is_withdrawn: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),

@@ -28,6 +28,8 @@ pub struct Limits {
     pub patience: Duration,
     /// An instance without a check is listed before it listens. For so long, its refusals are no errors until it has responded.
     pub start: Duration,
+    /// For the streams of a withdrawn instance while its route has no other one.
+    pub stream_grace: Duration,
 }
 
 impl Limits {
@@ -45,6 +47,7 @@ impl Limits {
             acknowledgement: Duration::from_secs(5),
             patience: Duration::from_secs(2),
             start: Duration::from_secs(10),
+            stream_grace: Duration::from_secs(5),
         }
     }
 }

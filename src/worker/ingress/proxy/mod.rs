@@ -15,6 +15,7 @@ mod compress;
 mod connection;
 mod delivery;
 mod demand;
+mod drain;
 mod exchange;
 mod headers;
 mod instance;
@@ -55,7 +56,7 @@ use crate::error::Problem;
 use crate::messages::Configuration;
 use crate::statistics::{RouteLoad, RouteStatistics};
 use access_log::AccessLog;
-use instance::Instance;
+use drain::Withdrawn;
 pub use limits::Limits;
 use pannier_util::sync::lock;
 pub use ports::Ports;
@@ -77,8 +78,7 @@ pub struct Proxy {
     vacancies: Vacancies,
     /// The settings of TLS, without a certificate.
     tls: ServerConfig,
-    /// Instances of earlier tables that requests may still use.
-    withdrawn: Mutex<Vec<Arc<Instance>>>,
+    withdrawn: Mutex<Vec<Arc<Withdrawn>>>,
     access_log: ArcSwapOption<AccessLog>,
     connections: AtomicUsize,
     /// Notified when the last connection of a draining proxy ends.
@@ -117,26 +117,24 @@ impl Proxy {
     pub fn apply(&self, configuration: &Configuration, changed: Changed) -> Vec<Problem> {
         let former = self.router.load_full();
         let difference = former.difference(&configuration.table, changed);
-        let before: Vec<_> = difference.replaced.iter().flat_map(|route| route.balancer.instances()).collect();
+        let before: Vec<_> = difference.replaced.iter().flat_map(|route| Withdrawn::all_of(&route.balancer)).collect();
         let (router, problems) = Router::new(configuration, &difference, &former, &self.tls);
         let router = Arc::new(router);
         self.vacancies.note(&difference.replaced, &router);
         self.router.store(Arc::clone(&router));
         self.vacancies.table_has_changed();
         router.retire(&difference.replaced);
-        lock(&self.withdrawn).extend(before.into_iter().filter(|instance| instance.is_withdrawn()));
+        lock(&self.withdrawn).extend(before.into_iter().filter(|former| former.instance.is_withdrawn()));
         problems
     }
 
     pub async fn wait_until_idle(&self, id: &str) {
         let mut instances = lock(&self.withdrawn).clone();
         if self.is_draining() {
-            instances.extend(self.router.load().instances());
+            instances.extend(self.router.load().routes().flat_map(|route| Withdrawn::all_of(&route.balancer)));
         }
-        instances.retain(|instance| instance.id == id);
-        for instance in instances {
-            instance.idle().await;
-        }
+        instances.retain(|withdrawn| withdrawn.instance.id == id);
+        drain::wait(&instances, self.limits.stream_grace).await;
     }
 
     pub fn statistics(&self) -> Vec<RouteStatistics> {
@@ -158,7 +156,7 @@ impl Proxy {
 
     /// Frees what has not been used for a while.
     pub fn sweep(&self) {
-        lock(&self.withdrawn).retain(|instance| instance.in_flight() > 0);
+        lock(&self.withdrawn).retain(|withdrawn| withdrawn.instance.in_flight() > 0);
         self.router.load().routes().for_each(|route| route.sweep());
     }
 

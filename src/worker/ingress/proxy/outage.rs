@@ -7,8 +7,8 @@ use std::time::Duration;
 use pannier_util::sync::lock;
 use tokio::time::{Instant, sleep};
 
-/// Requests fail at once when an outage has lasted so long, and none waits longer.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
+/// Requests fail at once when an outage has lasted so long, and none waits longer. A failover takes up to 55 seconds.
+pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// The pause between two attempts is a tenth of the outage so far, within these bounds.
 pub const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
@@ -61,7 +61,7 @@ mod tests {
         assert!(!outage.pause(&mut None).await);
         outage.expect_instance(true);
         while outage.pause(&mut first).await {}
-        assert_eq!(begun.elapsed().as_secs(), LONGEST_WAIT.as_secs());
+        assert_eq!(begun.elapsed().as_secs(), 60, "a request outlasts a failover");
         assert!(!outage.pause(&mut None).await);
         outage.end();
         assert_eq!((outage.pause(&mut None).await, outage.pause(&mut first).await), (true, false));

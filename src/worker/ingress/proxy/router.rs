@@ -10,7 +10,6 @@ use ipnet::IpNet;
 use rustls::ServerConfig;
 
 use super::certificates::Certificates;
-use super::instance::Instance;
 use super::route::{Group, Route};
 use crate::change::Changed;
 use crate::error::{Problem, Subject};
@@ -209,10 +208,6 @@ impl Router {
 
     pub fn route(&self, id: &str) -> Option<&Arc<Route>> {
         self.routes.get(id)
-    }
-
-    pub fn instances(&self) -> impl Iterator<Item = Arc<Instance>> {
-        self.routes().flat_map(|route| route.balancer.instances())
     }
 
     pub fn listener(&self, name: &str) -> Option<&Listener> {

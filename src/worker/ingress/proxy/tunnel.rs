@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use super::balance::{self, Preference};
 use super::body::Content;
 use super::connection::{Client, Io, Stream};
+use super::drain::StreamLease;
 use super::exchange::Exchange;
 use super::instance::{Lease, Needs, Traffic};
 use super::page::Page;
@@ -32,7 +33,7 @@ pub async fn serve(client: Arc<Client>, mut stream: TcpStream, received: Vec<u8>
     match connect(&exchange, &route, preference, received).await {
         Ok((lease, mut instance)) => {
             exchange.record(StatusCode::OK, Some(&lease));
-            copy(&mut stream, &mut *instance, &mut exchange).await;
+            copy(&mut stream, &mut *instance, &StreamLease::new(lease), &mut exchange).await;
         }
         Err(page) => exchange.record(page.status, None),
     }
@@ -83,13 +84,18 @@ async fn connect(exchange: &Exchange, route: &Route, preference: Preference, rec
 pub fn after_upgrade(client: OnUpgrade, instance: OnUpgrade, content: Content, mut exchange: Exchange) {
     // The tunnel outlives hyper's connection. It ends when its peers close it.
     task::detach(async move {
-        if let (Ok(client), Ok(instance)) = (client.await, instance.await) {
-            copy(&mut TokioIo::new(client), &mut TokioIo::new(instance), &mut exchange).await;
+        if let (Ok(client), Ok(instance), Content::Instance(download)) = (client.await, instance.await, &content) {
+            copy(&mut TokioIo::new(client), &mut TokioIo::new(instance), &download.lease, &mut exchange).await;
         }
         drop(content);
     });
 }
 
-async fn copy(client: &mut dyn Io, instance: &mut dyn Io, exchange: &mut Exchange) {
-    exchange.bytes = copy_bidirectional_with_sizes(client, instance, BUFFER, BUFFER).await.map_or(0, |(_, to_client)| to_client);
+async fn copy(client: &mut dyn Io, instance: &mut dyn Io, lease: &StreamLease, exchange: &mut Exchange) {
+    tokio::select! {
+        copied = copy_bidirectional_with_sizes(client, instance, BUFFER, BUFFER) => {
+            exchange.bytes = copied.map_or(0, |(_, to_client)| to_client);
+        }
+        () = lease.streams.closed() => {}
+    }
 }

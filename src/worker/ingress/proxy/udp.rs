@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::connection::Client;
+use super::drain::StreamLease;
 use super::exchange::Exchange;
 use super::instance::{Lease, Target};
 use super::route::Group;
@@ -91,6 +92,7 @@ async fn session(mut exchange: Exchange, group: Group, mut datagrams: mpsc::Rece
         return flow;
     };
     exchange.record(StatusCode::OK, Some(&lease));
+    let lease = StreamLease::new(lease);
     let (mut silence, mut is_withdrawn) = (route.options.idle_timeout.min(MAX_SILENCE), false);
     loop {
         let result = tokio::select! {
@@ -103,6 +105,7 @@ async fn session(mut exchange: Exchange, group: Group, mut datagrams: mpsc::Rece
                 (silence, is_withdrawn) = (silence.min(exchange.client.proxy().limits.short_keep_alive), true);
                 Ok(())
             }
+            () = lease.streams.closed(), if is_withdrawn => return flow,
             () = sleep(silence) => return flow,
         };
         if result.is_err_and(|error| error.raw_os_error() != Some(nix::libc::EMSGSIZE)) {

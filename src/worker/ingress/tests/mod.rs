@@ -3,6 +3,7 @@
 mod bad_input;
 mod balance;
 mod compress;
+mod drain;
 mod http;
 mod options;
 mod process;
