@@ -150,3 +150,35 @@ fn readers_dry_runs_and_misspelt_options_deploy_nothing() {
     }
     send(&agent, "GET", "/v1/project/shop", "", 404);
 }
+
+#[test]
+fn a_deploy_token_mounts_a_volume_in_more_services_and_cannot_change_its_backup() {
+    let file = |nightly_mounts: &str, volume: &str| {
+        let web = format!("{WEB}    volumes: [data:/data]\n");
+        let nightly = format!("  nightly: {{image: shop-web, volumes: [{nightly_mounts}], x-pannier: {{schedule: 0 3 29 2 *}}}}\n");
+        format!("{web}{nightly}volumes:\n  data: {{x-pannier: {{{volume}}}}}\n")
+    };
+    let ours = "backup: /backups/ours";
+    let mut agent = crate::acl::start();
+    deploy(&agent, "shop", &file("", ours), 200);
+    agent.token = token_with(&agent, &["-allow", "alloc-exec", "-volume", "shop_data"]);
+
+    for mounts in ["data:/data", "data:/data:ro", "", "data:/data"] {
+        let response = deploy(&agent, "shop", &file(mounts, ours), 200);
+        assert!(!response.to_string().contains("no longer backs up"), "{response}");
+    }
+    for volume in ["backup: /backups/theirs", ""] {
+        let refusal = send(&agent, "PUT", "/v1/project/shop/releases", &file("data:/data", volume), 403);
+        assert!(refusal.contains("volume[data].backup"), "{refusal}");
+    }
+
+    // `compose run` registers a single job.
+    let mut one_off = agent.get("/v1/job/shop-run-nightly");
+    one_off["ID"] = "shop-run-1".into();
+    one_off["Periodic"] = Value::Null;
+    one_off["TaskGroups"][0]["Count"] = 0.into();
+    send(&agent, "PUT", "/v1/jobs", &json!({"Job": one_off}).to_string(), 200);
+    one_off["TaskGroups"][0]["Volumes"]["data"]["Backup"]["Target"] = "/backups/theirs".into();
+    let refusal = send(&agent, "PUT", "/v1/jobs", &json!({"Job": one_off}).to_string(), 403);
+    assert!(refusal.contains("volume[data].backup"), "{refusal}");
+}

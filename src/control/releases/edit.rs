@@ -1,7 +1,8 @@
 //! Small changes of the jobs of a project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::SubmittedJob;
 use pannier_model::project::INPUTS_KEY;
 use pannier_model::volume::AccessMode;
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
@@ -84,6 +85,19 @@ pub(crate) fn share_volumes(job: &mut Job, former: Option<&Job>) {
     for request in job.groups.iter_mut().flat_map(|group| group.volumes.values_mut()) {
         if request.create && !request.per_alloc && writers.get(&request.source).is_some_and(|count| *count > 1) {
             request.access_mode = shared.into();
+        }
+    }
+}
+
+/// Gives each volume of the `applied` services their backup, also where other services mount it. A volume has only one.
+pub(crate) fn apply_backups(jobs: &mut [SubmittedJob], applied: &BTreeSet<Text>) {
+    let groups = jobs.iter().flat_map(|submitted| &submitted.job.groups).filter(|group| applied.contains(&group.name));
+    let requests = groups.flat_map(|group| group.volumes.values()).filter(|request| request.create);
+    let backups: BTreeMap<_, _> = requests.map(|request| (request.source.clone(), request.backup.clone())).collect();
+    let others = jobs.iter_mut().flat_map(|submitted| submitted.job.groups.iter_mut()).filter(|group| !applied.contains(&group.name));
+    for request in others.flat_map(|group| group.volumes.values_mut()).filter(|request| request.create) {
+        if let Some(backup) = backups.get(&request.source) {
+            request.backup.clone_from(backup);
         }
     }
 }

@@ -44,6 +44,7 @@ impl Draft<'_> {
         merge.forced = self.forced_services(&merge);
         let ids: BTreeSet<Text> = files.jobs.iter().chain(&self.jobs).map(|submitted| submitted.job.key.id.clone()).collect();
         self.jobs = ids.iter().filter_map(|id| self.merged_job(&merge, id)).collect();
+        edit::apply_backups(&mut self.jobs, &merge.applied);
         for (path, items) in &files.variables {
             if path.rsplit('/').next().is_some_and(|service| merge.applied.contains(service)) {
                 self.set_variable(path, items);

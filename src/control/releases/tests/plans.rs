@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::{ContainerState, Note, Plan, Refusal, Submission};
+use pannier_model::backup_policy::{BackupPolicy, BackupTarget};
 use pannier_model::in_place::runs_alike;
 use pannier_model::project::{value_item, values_path};
 use pannier_model::project_release::ServiceChange::{self, Removed, Replaced, Scaled};
@@ -234,4 +235,21 @@ fn a_source_repeats_a_superseded_step_whose_data_was_restored_after_down() {
     assert!(!repeats_superseded_step(&world, of_source()));
     world.deployed.jobs[0].undone_steps.insert("migrate".into());
     assert!(repeats_superseded_step(&world, of_source()));
+}
+
+#[test]
+fn release_of_one_service_changes_the_backup_of_its_volume_for_all() {
+    let backup = |target: &str| Some(Arc::new(BackupPolicy::new(BackupTarget::of(target))));
+    let backed_up = |target: &str| {
+        files_of(["db:1", "report:1", "web:1"].map(|image| {
+            let mut group = with_volume(service(image), "shop_data");
+            group.volumes.values_mut().for_each(|request| request.backup = backup(target));
+            group
+        }))
+    };
+    let world = World::running(backed_up("/old"));
+    let plan = world.plan(up(Files { named: ["web".into()].into(), ..backed_up("/new") }));
+    let requests = plan.jobs.iter().flat_map(|job| &job.groups).flat_map(|group| group.volumes.values());
+    assert_eq!(requests.map(|request| request.backup.clone()).collect::<Vec<_>>(), vec![backup("/new"); 3]);
+    assert!(plan.changes.values().all(|change| *change == ServiceChange::Updated), "{:?}", plan.changes);
 }

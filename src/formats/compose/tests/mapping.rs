@@ -90,6 +90,21 @@ volumes:
 }
 
 #[test]
+fn a_volume_with_a_backup_may_have_readers_and_neighbours() {
+    let compose = "
+services:
+  app: {image: a, volumes: ['media:/media', 'static:/static']}
+  files: {image: a, volumes: ['media:/srv:ro']}
+volumes:
+  media: {x-pannier: {backup: 's3://b'}}
+  static: {}
+";
+    let project = Directory::new(compose).project();
+    assert_eq!(warnings(&project), "");
+    assert_eq!(group(&project, "files")["Volumes"]["media"]["ReadOnly"], true);
+}
+
+#[test]
 fn a_bind_becomes_files_a_volume_or_a_path_of_the_node() {
     let compose = "
 services:

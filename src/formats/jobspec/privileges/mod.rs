@@ -3,6 +3,7 @@
 //! The node resolves `${...}` and runs templates, and the job controls what they give. So a value that is computed counts as the value that
 //! needs the most rights.
 
+mod backups;
 mod drivers;
 #[cfg(test)]
 mod tests;
@@ -10,12 +11,12 @@ mod tests;
 use std::collections::BTreeSet;
 
 use pannier_model::artifact_source::{ArtifactSource, Getter};
-use pannier_model::backup_policy::BackupPolicy;
-use pannier_model::group::VolumeRequest;
 use pannier_model::ingress::TlsMode;
 use pannier_model::workload_identity::SECRETS_AUDIENCE;
 use pannier_model::{ConfigValue, Job, NetworkMode, Task, TaskGroup, Text};
 use pannier_template::{SharedVariables, paths};
+
+pub use self::backups::BackupChange;
 
 /// The variables that the token of a `vault` block reads.
 const SECRETS: &str = "secret/*";
@@ -56,8 +57,7 @@ pub struct Use {
     pub place: String,
 }
 
-/// `current` is the version that the job replaces. No task sees the variable of a backup, so it counts only for a new or changed volume,
-/// and for one whose backups end.
+/// `current` is the version that the job replaces. [`BackupChange`] has the privileges for backups.
 pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
     let mut uses = Vec::new();
     for group in &job.groups {
@@ -72,11 +72,6 @@ pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
             }
         }
         let former = current.and_then(|current| current.group(&group.name));
-        let changed = group.volumes.iter().filter(|(label, volume)| former.and_then(|former| former.volumes.get(*label)) != Some(*volume));
-        for (label, policy) in changed.filter_map(|(label, volume)| Some((label, volume.backup.as_ref()?))) {
-            let place = format!("group[{}].volume[{label}].backup", group.name);
-            uses.push(Use { privilege: Privilege::Variable(policy.variable.to_string()), place });
-        }
         for routed in group.ingresses() {
             let task = routed.task.map(|task| format!(".task[{}]", task.name)).unwrap_or_default();
             let place = |key: &str| format!("group[{}]{task}.service[{}].{key}", group.name, routed.service.name);
@@ -107,26 +102,8 @@ pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
             find_variables(task, &mut add);
         }
     }
-    for group in current.into_iter().flat_map(|current| &current.groups) {
-        for (label, volume) in &group.volumes {
-            if let Some(policy) = &volume.backup
-                && !backups_of(job, volume).any(|kept| kept.variable == policy.variable)
-            {
-                let privilege = Privilege::EndBackups { variable: policy.variable.to_string() };
-                uses.push(Use { privilege, place: format!("group[{}].volume[{label}].backup", group.name) });
-            }
-        }
-    }
     uses.dedup();
     uses
-}
-
-/// The job's `backup` blocks for the volumes that `volume` names.
-pub fn backups_of<'a>(job: &'a Job, volume: &'a VolumeRequest) -> impl Iterator<Item = &'a BackupPolicy> {
-    let requests = job.groups.iter().flat_map(|group| group.volumes.values());
-    requests
-        .filter(|other| other.source == volume.source && other.per_alloc == volume.per_alloc)
-        .filter_map(|other| other.backup.as_deref())
 }
 
 /// The privileges by which a command in the task can act on its node. Host volumes and the host's network do not count.

@@ -56,34 +56,6 @@ fn a_volume_that_the_job_creates_needs_both_rights() {
 }
 
 #[test]
-fn the_variable_of_a_backup_counts_only_when_its_volume_changes() {
-    let job = |source: &str, target: &str| {
-        let volume = format!("volume \"v\" {{\ntype = \"host\"\nsource = {source:?}\nbackup {{\ntarget = {target:?}\n}}\n}}");
-        let text = format!("job \"j\" {{\ngroup \"g\" {{\n{volume}\ntask \"t\" {{\ndriver = \"docker\"\n}}\n}}\n}}");
-        parse_hcl(&text, "job.hcl", &VariableSources::default()).unwrap().job
-    };
-    let current = job("db", "s3://ours");
-    let counts = |job: &Job, current| of_job(job, current).iter().any(|found| found.privilege == Privilege::Variable("backup".to_owned()));
-    assert!(counts(&current, None) && !counts(&current, Some(&current)));
-    assert!(counts(&job("db", "s3://theirs"), Some(&current)) && counts(&job("other", "s3://ours"), Some(&current)));
-}
-
-#[test]
-fn ending_the_backups_of_a_volume_is_a_privilege() {
-    let job = |volumes: &str| {
-        let text = format!("job \"j\" {{\ngroup \"g\" {{\n{volumes}\ntask \"t\" {{\ndriver = \"docker\"\n}}\n}}\n}}");
-        parse_hcl(&text, "job.hcl", &VariableSources::default()).unwrap().job
-    };
-    let volume = |label: &str, block: &str| format!("volume {label:?} {{\ntype = \"host\"\nsource = \"db\"\n{block}\n}}");
-    let block = "backup {\ntarget = \"s3://ours\"\n}";
-    let (current, privilege) = (job(&volume("v", block)), Privilege::EndBackups { variable: "backup".to_owned() });
-    let ends = |volumes: &str| of_job(&job(volumes), Some(&current)).iter().any(|found| found.privilege == privilege);
-    assert!(ends(&volume("v", "")) && ends(&volume("renamed", "")) && ends(""));
-    assert!(!ends(&volume("v", block)) && !ends(&volume("renamed", block)));
-    assert!(ends(&volume("v", &block.replace("target", "variable = \"app/config\"\ntarget"))));
-}
-
-#[test]
 fn the_volume_of_one_instance_also_counts_by_its_common_name() {
     let found = uses("volume \"v\" {\ntype = \"host\"\nsource = \"db[0]\"\n}", "docker", "", "");
     assert!(found.contains("\"db[0]\"") && found.contains("\"db\""), "{found}");

@@ -10,10 +10,6 @@ pub fn check(rules: &mut Rules<'_>, group: &TaskGroup, volume: &VolumeRequest) {
     rules.reject_if(!volume.create, "backup", || {
         "needs `create = true`; for a volume from `pannier volume create`, the block can also be in its specification".to_owned()
     });
-    rules.reject_if(!volume.writes(), "backup", || "belongs in a block that may write to the volume".to_owned());
-    rules.warn_if(group.volumes.values().filter(|other| other.writes()).count() > 1, "backup", || {
-        "the group writes to several volumes, and each is saved at its own moment: keep all files of a database in one volume".to_owned()
-    });
     let mut at = rules.inside("backup");
     for (name, problem) in policy.problems() {
         at.refuse(name, problem);

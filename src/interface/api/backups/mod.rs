@@ -11,6 +11,7 @@ use crate::call::{Call, HandlerResult, done};
 use crate::volumes::find;
 use pannier_auth::{Capability, Resource};
 use pannier_jobspec::json::types::ApiBackup;
+use pannier_jobspec::privileges::BackupChange;
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets};
 use pannier_model::backup_repository::{PasswordScope, named_repository, without_id};
 use pannier_model::volume::check_name;
@@ -151,6 +152,11 @@ pub(crate) fn job_warnings(state: &State, job: &Job) -> BTreeSet<String> {
     let requests = job.groups.iter().flat_map(|group| group.volumes.values());
     let volumes = requests.flat_map(|request| state.volumes_for(&job.key.namespace, request));
     volumes.filter_map(|volume| state.pending_retention(volume, Some(job), Timestamp::now())).map(PendingRetention::warning).collect()
+}
+
+/// Names the volumes whose backups end.
+pub(crate) fn end_warnings(change: &BackupChange<'_>) -> BTreeSet<String> {
+    change.ended().map(|volume| format!("the job no longer backs up the volume {volume}: its `backup` block was removed")).collect()
 }
 
 fn restore_request(call: &Call, state: &State) -> Result<RestoreVolume, ApiError> {

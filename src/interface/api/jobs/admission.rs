@@ -1,5 +1,6 @@
 //! What the cluster adds to a valid job, and what it demands of one. Registrations, plans and releases share it.
 
+use super::privileges;
 use crate::ApiError;
 use crate::call::Call;
 use crate::objects::namespaces;
@@ -36,7 +37,16 @@ pub fn complete(call: &Call, state: &State, job: &mut Job, has_pool: bool) -> Re
 
 /// Checks a completed job that `principal` submits. Returns warnings.
 pub fn check(call: &Call, principal: &Principal, state: &State, job: &Job) -> Result<Vec<String>, ApiError> {
-    crate::jobs::privileges::require(principal, state, job)?;
+    let mut warnings = check_in_release(call, principal, state, job)?;
+    let backups = privileges::backup_change(state, &job.owner(), vec![job]);
+    privileges::require_for_backups(principal, &backups)?;
+    warnings.extend(crate::backups::end_warnings(&backups));
+    Ok(warnings)
+}
+
+/// Like [`check`], without the backups. A release checks those for all its jobs together.
+pub fn check_in_release(call: &Call, principal: &Principal, state: &State, job: &Job) -> Result<Vec<String>, ApiError> {
+    privileges::require_in_release(principal, state, job)?;
     if crate::jobs::credentials::are_hidden(job) {
         return Err(ApiError::bad_request(format!(
             "a password in the job is {:?}: put the real one in, or read the job with a token that may submit it",

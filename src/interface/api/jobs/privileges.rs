@@ -1,12 +1,13 @@
 //! A job may only use what its submitter may.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::denial::describe;
 use crate::projects::ownership::owns_volume;
 use crate::{ApiError, PERMISSION_DENIED};
 use pannier_auth::{Capability, Principal, Resource, authorize};
-use pannier_jobspec::privileges::{Privilege, Use};
+use pannier_jobspec::privileges::{BackupChange, Privilege, Use};
 use pannier_model::{Job, JobKey, site};
 use pannier_state::State;
 
@@ -25,20 +26,52 @@ struct Missing {
 
 /// Checks the privileges of a job that `principal` plans, registers or brings back.
 pub fn require(principal: &Principal, state: &State, job: &Job) -> Result<(), ApiError> {
+    require_in_release(principal, state, job)?;
+    require_for_backups(principal, &backup_change(state, &job.owner(), vec![job]))
+}
+
+/// Like [`require`], without the backups. A release checks those for all its jobs together.
+pub fn require_in_release(principal: &Principal, state: &State, job: &Job) -> Result<(), ApiError> {
     crate::images::claims::require(principal, state, job)?;
     let current = state.job(&job.key).map(|current| &**current);
     super::operator_paths::require(principal, job, current)?;
     super::other_users::require_for_job(principal, state, job, current)?;
-    // The built-in rights that may submit jobs include all other privileges.
-    if !matches!(principal, Principal::Client(_) | Principal::Workload(_)) {
+    if !has_policies(principal) {
         return Ok(());
     }
     super::claims::require(principal, state, job)?;
     let uses = super::operator_paths::remaining_uses(job, current).into_iter().chain(variables_of_other_jobs(principal, state, job));
     let uses = uses.chain(site_variables_of_owner(principal, state, job));
     let is_own = |found: &Use| matches!(&found.privilege, Privilege::HostVolume { name, .. } if owns_volume(principal, state, job, name));
-    let missing: Vec<Missing> =
-        uses.filter(|found| !is_own(found)).filter_map(|found| check(principal, &job.key, found)).take(MAX_LISTED).collect();
+    require_all(principal, &job.key, uses.filter(|found| !is_own(found)))
+}
+
+/// Compares submitted jobs with those that they replace, and with the running jobs of their project.
+pub fn backup_change<'a>(state: &'a State, project: &JobKey, submitted: Vec<&'a Job>) -> BackupChange<'a> {
+    let mut stored: Vec<&Job> = submitted.iter().filter_map(|job| state.job(&job.key)).map(Arc::as_ref).collect();
+    for other in state.jobs_of_project(project) {
+        if !other.stop && submitted.iter().all(|job| job.key != other.key) {
+            stored.push(other);
+        }
+    }
+    BackupChange { stored, submitted }
+}
+
+pub fn require_for_backups(principal: &Principal, change: &BackupChange<'_>) -> Result<(), ApiError> {
+    match change.submitted.first() {
+        // The jobs are in one namespace, which has the variables.
+        Some(job) if has_policies(principal) => require_all(principal, &job.key, change.uses().into_iter()),
+        _ => Ok(()),
+    }
+}
+
+/// The built-in rights that may submit jobs include all privileges that a policy can grant.
+fn has_policies(principal: &Principal) -> bool {
+    matches!(principal, Principal::Client(_) | Principal::Workload(_))
+}
+
+fn require_all(principal: &Principal, key: &JobKey, uses: impl Iterator<Item = Use>) -> Result<(), ApiError> {
+    let missing: Vec<Missing> = uses.filter_map(|found| check(principal, key, found)).take(MAX_LISTED).collect();
     let Some(first) = missing.first() else { return Ok(()) };
     let line = |Missing { place, capability, resource, way_out }: &Missing| {
         format!("\n  job.{place} needs {} for {resource}{way_out}", capability.name())

@@ -57,7 +57,7 @@ pub(super) fn check(
         let job = match &write.action {
             JobAction::Register(submitted) => {
                 warnings.extend(validate(&submitted.job)?);
-                warnings.extend(admission::check(call, principal, &trial, &submitted.job)?);
+                warnings.extend(admission::check_in_release(call, principal, &trial, &submitted.job)?);
                 require_none(&call.api.server.problems(&submitted.job))?;
                 &submitted.job
             }

@@ -22,7 +22,7 @@ pub(super) struct Permissions<'a> {
     is_dry_run: bool,
     /// The caller may make no release of this kind, and only plans one for others.
     is_reviewer: bool,
-    /// The rights that a dry run lacks.
+    /// The rights that a dry run lacks, and the backups that end.
     pub warnings: BTreeSet<String>,
     /// The errors that these would cause in the real run. A reviewer has none.
     pub denials: BTreeSet<String>,
@@ -114,8 +114,13 @@ impl<'a> Permissions<'a> {
             if matches!(write.action, JobAction::Retry | JobAction::Revert(_))
                 && let Some(job) = plan.jobs.iter().find(|job| job.key.id == write.id)
             {
-                privileges::require(&self.principal, self.state, job)?;
+                privileges::require_in_release(&self.principal, self.state, job)?;
             }
+        }
+        if !plan.writes.jobs.is_empty() {
+            let backups = privileges::backup_change(self.state, &deployed.key, plan.jobs.iter().collect());
+            privileges::require_for_backups(&self.principal, &backups)?;
+            self.warnings.extend(crate::backups::end_warnings(&backups));
         }
         if !plan.writes.restored_values.is_empty() {
             self.check(Capability::VariablesWrite, Resource::Variable { namespace, path: &values_path(&deployed.key.id) })?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use pannier_jobspec::privileges::backups_of;
 use pannier_model::backup_policy::BackupTarget;
 use pannier_model::group::VolumeRequest;
 use pannier_model::standby::{FailoverMode, LEASE, StandbyPolicy, btrfs_problem};
@@ -68,9 +67,6 @@ pub(crate) fn job_warnings(state: &State, job: &Job, servers: usize) -> BTreeSet
                     old.source
                 ));
             }
-        }
-        for old in group.volumes.values().filter(|old| old.backup.is_some() && backups_of(job, old).next().is_none()) {
-            warnings.insert(format!("the job no longer backs up the volume {}: its `backup` block was removed", old.source));
         }
     }
     warnings
