@@ -62,6 +62,27 @@ fn an_update_and_a_node_drain_lose_no_request_and_the_table_outlasts_the_servers
 }
 
 #[test]
+fn a_machine_that_has_lost_its_agent_and_its_disk_refuses_visitors() {
+    let Some(mut cluster) = Cluster::new("dead-disk", &["s1", "c1", "c2"]) else { return };
+    cluster.bootstrap("s1");
+    cluster.configure("ingress { enabled = true }");
+    cluster.join_clients(&["c1", "c2"]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("shop.hcl");
+    let on_c2 = "constraint {\nattribute = \"${node.unique.name}\"\nvalue = \"c2\"\n}";
+    fs::write(&path, site("shop", "one", &plain(HOST), on_c2)).expect("the job is written");
+    cluster.cli("s1", &["job", "run", path.to_str().expect("UTF-8")]);
+    assert!(comes_true(|| cluster.agent("c1").inside(|| serves(80, HOST, "one"))));
+
+    cluster.kill("c1");
+    assert!(cluster.agent("c1").inside(|| serves(80, HOST, "one")));
+    cluster.agent("c1").fail_disk();
+    let is_refused = || Visitor::connect(80).is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused);
+    assert!(comes_true(|| cluster.agent("c1").inside(is_refused)));
+    assert!(cluster.agent("c2").inside(|| serves(80, HOST, "one")));
+}
+
+#[test]
 fn a_node_without_a_server_serves_the_api_and_the_pages_under_their_host() {
     let Some(mut cluster) = Cluster::new("api-host", &["s1", "c1"]) else { return };
     cluster.configure(&format!("ingress {{ api_hosts = [\"{}\"] }}", api_host::HOST));

@@ -185,6 +185,11 @@ impl Machine {
         self.disk.recover();
     }
 
+    /// Lets all further access to the disk fail. The processes go on.
+    pub fn fail_disk(&self) {
+        self.disk.stop();
+    }
+
     /// Switches the machine off as systemd does: it stops the service, then the remaining processes, and syncs the disk.
     pub fn shut_down(&mut self) {
         self.shell(ANNOUNCE_SHUTDOWN);

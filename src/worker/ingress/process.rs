@@ -1,5 +1,6 @@
 //! The proxy process: gives up its privileges, and executes the agent's requests.
 
+mod disk;
 mod unattended;
 
 use std::fs::{self, File};
@@ -16,6 +17,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, interval, sleep};
 
+use self::disk::DiskProbe;
 use self::unattended::Alternatives;
 use crate::api_socket;
 use crate::change::Changed;
@@ -64,7 +66,7 @@ pub fn ingress_main() -> u8 {
 fn start() -> io::Result<()> {
     let control = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     control.local_addr().map_err(|_| io::Error::other("this mode is only for the agent, see `pannier ingress -help`"))?;
-    let directory = File::open(".")?;
+    let directory = Arc::new(File::open(".")?);
     std::env::set_current_dir(api_socket::DIRECTORY)?;
     drop_oom_protection();
     INGRESS.ready()?;
@@ -84,13 +86,13 @@ fn drop_oom_protection() {
     }
 }
 
-async fn run(control: std::os::unix::net::UnixListener, directory: File) -> io::Result<()> {
+async fn run(control: std::os::unix::net::UnixListener, directory: Arc<File>) -> io::Result<()> {
     let control = UnixListener::from_std(control)?;
     let limits = Limits::for_descriptors(getrlimit(Resource::RLIMIT_NOFILE)?.0);
     let proxy = Proxy::new(limits, Workers::start(std::thread::available_parallelism().map_or(1, NonZero::get))?)?;
     let process = Arc::new(Process { proxy, state: Mutex::default(), watching_agents: watch::Sender::new(0), end: Notify::new() });
     let (requests, started, mut sweeps) = (TaskSet::default(), Instant::now(), interval(SWEEP_INTERVAL));
-    requests.spawn(Arc::clone(&process).step_aside_when_useless());
+    requests.spawn(Arc::clone(&process).step_aside_when_useless(DiskProbe::new(Arc::clone(&directory))));
     loop {
         tokio::select! {
             (stream, _) = accept::retrying(|| control.accept()) => {

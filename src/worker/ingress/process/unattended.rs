@@ -2,6 +2,9 @@
 //!
 //! A listener then refuses connections while none of its instances takes one, and another ingress does. Browsers and load balancers try
 //! the next address after a refusal, but not after an error page.
+//!
+//! It does the same when the machine's disk has failed. The agent then cannot return, and the instances on that disk still take
+//! connections, but answer with errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Process;
+use super::disk::DiskProbe;
 use crate::messages::Peer;
 use crate::table::{Protocol, Table};
 
@@ -42,25 +46,28 @@ impl Alternatives {
 
 impl Process {
     /// Never returns. It has no timer while an agent is there.
-    pub(super) async fn step_aside_when_useless(self: Arc<Self>) {
+    pub(super) async fn step_aside_when_useless(self: Arc<Self>, mut disk: DiskProbe) {
         let mut agents = self.watching_agents.subscribe();
         while agents.wait_for(|count| *count == 0).await.is_ok() {
             sleep(INTERVAL).await;
             let listeners = self.state.lock().await.configuration.listeners.clone();
             for listener in listeners {
-                self.examine(&listener.name).await;
+                self.examine(&listener.name, &mut disk).await;
             }
         }
     }
 
-    async fn examine(&self, listener: &str) {
+    async fn examine(&self, listener: &str, disk: &mut DiskProbe) {
         let state = self.state.lock().await;
         let peers: Vec<_> = state.alternatives.peers.iter().filter(|peer| peer.listener == listener).map(|peer| peer.address).collect();
         if peers.is_empty() || self.has_agent() || self.proxy.is_draining() {
             return;
         }
-        let Some(instances) = instances_of(&state.configuration.table, listener) else { return };
+        let Some(mut instances) = instances_of(&state.configuration.table, listener) else { return };
         drop(state);
+        if disk.has_failed().await {
+            instances.clear();
+        }
         let are_peers_better = is_useless(&instances, &peers).await;
         let mut state = self.state.lock().await;
         if !are_peers_better {

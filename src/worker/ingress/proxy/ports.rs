@@ -57,7 +57,7 @@ impl Ports {
                 task.abort();
                 let _ = task.await;
                 SockRef::from(&*socket).shutdown(Shutdown::Read).or_log();
-                tracing::warn!(address = %port.address, "the ingress refuses connections: it has no agent, and reaches no instance");
+                tracing::warn!(address = %port.address, "the ingress refuses connections: it has no agent, and either reaches no instance or has lost its disk");
             }
         }
     }
