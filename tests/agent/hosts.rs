@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use pannier_kit::containers::write_image;
 use pannier_kit::firewalls::{Firewall, Iptables};
-use pannier_kit::hosts::{DOWNLOAD_SIZE, HOST, HOST_V6, Host, ResolvConf};
+use pannier_kit::hosts::{DOWNLOAD_SIZE, HOST, Host, ResolvConf};
 use pannier_kit::{TestAgent, shell};
 use serde_json::{Value, json};
 
@@ -234,11 +234,13 @@ fn through_reloads_of_the_firewall_and_a_restart_of_the_agent() {
 }
 
 #[test]
-fn with_a_port_at_an_ipv6_address_and_a_set_mtu() {
+fn with_a_port_at_a_private_ipv6_address_and_a_set_mtu() {
     let Some(host) = Host::enter() else { return };
-    let client = "bridge_network_mtu = 1300\n host_network \"six\" {\n cidr = \"2001:db8::/64\"\n }";
+    shell("ip address add fd00:6::1/64 dev eth0 nodad");
+    host.neighbour.run(|| shell("ip address add fd00:6::2/64 dev eth0 nodad"));
+    let client = "bridge_network_mtu = 1300\n host_network \"six\" {\n cidr = \"fd00:6::/64\"\n }";
     let node = Node::start_with(client, &PORT.replace("static", "host_network = \"six\"\n static"));
-    node.wait_served_at(&host, &format!("[{HOST_V6}]:8080"));
+    node.wait_served_at(&host, "[fd00:6::1]:8080");
     assert!(shell("ip link show master pannier").contains(" mtu 1300 "));
 }
 

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use ipnet::Ipv6Net;
 use nix::fcntl::{OFlag, openat};
 
 use pannier_util::atomic_file::{self, Durability, Mode};
@@ -15,6 +17,36 @@ use pannier_util::atomic_file::{self, Durability, Mode};
 /// Below the state directory.
 const DIRECTORY: &str = "port-clients";
 const FILE: &str = "addresses.json";
+
+/// The unique local and the link-local addresses. No visitor from outside has one.
+pub const PRIVATE_IPV6: [Ipv6Net; 2] = [
+    Ipv6Net::new_assert(Ipv6Addr::new(0xfc00, 0, 0, 0, 0, 0, 0, 0), 7),
+    Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10),
+];
+
+/// Who may connect to a port of a proxy.
+#[derive(Debug, Clone)]
+pub enum Admission {
+    Everybody,
+    /// The cluster's machines and private IPv6 addresses. The allocation sees the node's private address as the client, and may trust it.
+    Insiders(Arc<PortClients>),
+    Cluster(Arc<PortClients>),
+}
+
+impl Admission {
+    /// Whether `client` may connect to the address `local` of this machine.
+    pub fn admits(&self, client: IpAddr, local: IpAddr) -> bool {
+        match self {
+            Self::Everybody => true,
+            Self::Insiders(cluster) => is_private_ipv6(client) || cluster.admits(client, local),
+            Self::Cluster(cluster) => cluster.admits(client, local),
+        }
+    }
+}
+
+pub fn is_private_ipv6(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if PRIVATE_IPV6.iter().any(|network| network.contains(&address)))
+}
 
 /// The open directory. A proxy cannot follow its path once it has given up root.
 #[derive(Debug)]
@@ -25,8 +57,7 @@ impl PortClients {
         File::open(create_directory(state_dir)?).map(Self)
     }
 
-    /// Whether `client` may connect to the address `local` of this machine.
-    pub fn admits(&self, client: IpAddr, local: IpAddr) -> bool {
+    fn admits(&self, client: IpAddr, local: IpAddr) -> bool {
         client == local || client.is_loopback() || self.read().is_ok_and(|addresses| addresses.contains(&client))
     }
 

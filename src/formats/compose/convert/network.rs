@@ -145,7 +145,10 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
     };
     let has_one_address = !group.defaults.is_docker();
     if has_one_address && address.is_some_and(|address| address.is_ipv6() && address.is_unspecified()) {
-        item.warn("a port at `[::]` is published only on IPv4", "for IPv6, write an address of the node, as in \"[2001:db8::1]:80:80\"");
+        item.warn(
+            "a port at `[::]` is published only on IPv4",
+            "for IPv6, set `bridge_network_subnet_ipv6` on the node, and write its address, as in \"[2001:db8::1]:80:80\"",
+        );
     }
     if has_one_address && address.is_some_and(|address| address.is_ipv4() && address.is_unspecified()) {
         item.warn(

@@ -18,6 +18,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 use self::ports::PortMaps;
 use crate::config::NetworkConfig;
 use crate::forwarding::Isolation;
+use crate::netlink::Protocol;
 use crate::request::PortMapping;
 
 pub use foreign::{ClosedPort, InputFilters, Obstacle, TaskPort, close_docker, has_legacy_rules, open_docker_within};
@@ -29,6 +30,18 @@ pub struct Published {
     pub mapping: PortMapping,
     /// The address of the allocation. A mapping is published once for each address family.
     pub address: IpAddr,
+}
+
+impl Published {
+    /// Whether the port is at an IPv6 address, and a proxy forwards it to the allocation's IPv4 address.
+    fn is_proxied(&self) -> bool {
+        self.address.is_ipv4() && self.mapping.host_ip.is_some_and(|address| address.is_ipv6())
+    }
+
+    /// The protocols that the maps translate.
+    fn translated_protocols(&self) -> Vec<Protocol> {
+        if self.is_proxied() { Vec::new() } else { self.mapping.protocols().collect() }
+    }
 }
 
 /// The settings from which the rules are generated.

@@ -4,7 +4,7 @@ use std::io;
 use std::net::IpAddr;
 
 use super::Published;
-use super::ruleset::{cluster_elements, map_of};
+use super::ruleset::{map_of, set_elements};
 use crate::netlink::{Protocol, SetTable};
 
 /// The maps of one table. The connection is opened by the first change.
@@ -18,7 +18,7 @@ impl PortMaps {
             let target = [address_fields(port.address), vec![port_field(port.mapping.port)]].concat();
             keys(port).for_each(|key| maps.add_fields(map_of(port), &key, &target));
         }
-        for (set, port) in cluster_elements(ports) {
+        for (set, port) in set_elements(ports) {
             maps.add_fields(set, &[port_field(port)], &[]);
         }
         maps.commit()
@@ -29,7 +29,7 @@ impl PortMaps {
         for port in ports {
             keys(port).for_each(|key| maps.delete_key(map_of(port), &key));
         }
-        for (set, port) in cluster_elements(ports) {
+        for (set, port) in set_elements(ports) {
             maps.delete_key(set, &[port_field(port)]);
         }
         maps.commit()
@@ -50,7 +50,7 @@ fn keys(port: &Published) -> impl Iterator<Item = Vec<u32>> {
         fields.extend([u32::from_ne_bytes([protocol.number(), 0, 0, 0]), port_field(port.mapping.host_port)]);
         fields
     };
-    port.mapping.protocols().map(key)
+    port.translated_protocols().into_iter().map(key)
 }
 
 fn address_fields(address: IpAddr) -> Vec<u32> {

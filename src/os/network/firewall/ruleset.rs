@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::net::IpAddr;
 
 use super::{Firewall, Published};
 use crate::cluster::LINK_GROUP;
 use crate::forwarding::{CONTAINER_LINKS, Isolation};
 use crate::netlink::Protocol;
+use crate::port_clients::{PRIVATE_IPV6, is_private_ipv6};
 
 const MAP_DECLARATIONS: &str = "\
 	map ports4 { type inet_proto . inet_service : ipv4_addr . inet_service; }
@@ -15,6 +17,7 @@ const MAP_DECLARATIONS: &str = "\
 	map ports6_at { type ipv6_addr . inet_proto . inet_service : ipv6_addr . inet_service; }
 	set cluster_tcp { type inet_service; }
 	set cluster_udp { type inet_service; }
+	set proxied6 { type inet_service; }
 ";
 
 /// Declaring an existing chain or map changes nothing, so `admin` keeps its rules. The priorities are numbers because nft before 1.0.7 does
@@ -34,6 +37,9 @@ const MAPS: [&str; 4] = ["ports4", "ports4_at", "ports6", "ports6_at"];
 
 /// The sets with the node's ports that only the machines of the cluster reach.
 const CLUSTER_SETS: [(Protocol, &str); 2] = [(Protocol::Tcp, "cluster_tcp"), (Protocol::Udp, "cluster_udp")];
+
+/// The set with the TCP ports at which a proxy listens on all IPv6 addresses.
+const PROXIED_SET: &str = "proxied6";
 
 /// The chain that keeps the node from routing between its other networks.
 pub(super) const TRANSIT: &str = "transit";
@@ -58,11 +64,11 @@ pub(super) fn complete(firewall: &Firewall, ports: &[Published]) -> String {
         let _ = writeln!(text, "flush map inet {table} {map}");
     }
     if firewall.has_maps {
-        for (_, set) in CLUSTER_SETS {
+        for set in CLUSTER_SETS.map(|(_, set)| set).into_iter().chain([PROXIED_SET]) {
             let _ = writeln!(text, "flush set inet {table} {set}");
         }
     }
-    for (set, port) in cluster_elements(ports) {
+    for (set, port) in set_elements(ports) {
         let _ = writeln!(text, "add element inet {table} {set} {{ {port} }}");
     }
     for (chain, rule) in rules(firewall) {
@@ -107,6 +113,9 @@ pub(super) fn rules(firewall: &Firewall) -> Vec<(&'static str, String)> {
     if firewall.has_maps {
         rules = [cluster_port_rules(firewall), rules].concat();
     }
+    if firewall.has_maps && subnet_v6.is_none() {
+        rules.insert(0, ("prerouting", refusal_of_outsiders(firewall)));
+    }
     let families = [Some(format!("ip saddr {subnet}")), subnet_v6.map(|subnet| format!("ip6 saddr {subnet}"))];
     for from_subnet in families.into_iter().flatten() {
         // For connections from an allocation to another one, or to itself, over the node's port: the reply must pass the node to be
@@ -141,10 +150,22 @@ fn cluster_port_rules(firewall: &Firewall) -> Vec<(&'static str, String)> {
     rules
 }
 
-/// The elements of [`CLUSTER_SETS`], each with the name of its set.
-pub(super) fn cluster_elements(ports: &[Published]) -> BTreeSet<(&'static str, u16)> {
+/// Refuses the visitors that a proxy would accept and then reset, because clients try IPv4 only after a refusal. Nothing can listen at
+/// port 0, and unlike `reject`, the translation needs no further module of the kernel.
+fn refusal_of_outsiders(firewall: &Firewall) -> String {
+    let is_public = |address: &&IpAddr| address.is_ipv6() && !is_private_ipv6(**address);
+    let members = firewall.port_clients.iter().filter(is_public).map(ToString::to_string);
+    let insiders = PRIVATE_IPV6.iter().map(ToString::to_string).chain(members).collect::<Vec<_>>().join(", ");
+    format!("tcp dport @{PROXIED_SET} ip6 saddr != {{ {insiders} }} fib daddr type local dnat to :0")
+}
+
+/// The elements of [`CLUSTER_SETS`] and [`PROXIED_SET`], each with the name of its set.
+pub(super) fn set_elements(ports: &[Published]) -> BTreeSet<(&'static str, u16)> {
     let mut elements = BTreeSet::new();
-    for Published { mapping, .. } in ports {
+    for port @ Published { mapping, .. } in ports {
+        if port.is_proxied() && mapping.has(Protocol::Tcp) {
+            elements.insert((PROXIED_SET, mapping.host_port));
+        }
         for (protocol, set) in CLUSTER_SETS {
             if mapping.is_for_cluster && mapping.has(protocol) {
                 elements.insert((set, mapping.host_port));
@@ -185,5 +206,8 @@ pub(super) fn elements_of(port: &Published) -> Vec<(&'static str, String)> {
     let map = map_of(port);
     let key = port.mapping.single_address().map(|address| format!("{address} . ")).unwrap_or_default();
     let (host_port, inside, target) = (port.mapping.host_port, port.mapping.port, port.address);
-    port.mapping.protocols().map(|protocol| (map, format!("{key}{} . {host_port} : {target} . {inside}", protocol.name()))).collect()
+    port.translated_protocols()
+        .into_iter()
+        .map(|protocol| (map, format!("{key}{} . {host_port} : {target} . {inside}", protocol.name())))
+        .collect()
 }

@@ -1,14 +1,17 @@
 //! Starts, finds and stops proxies from the agent.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::io::{self, Read as _, Write as _};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{DIRECTORY, PROXY, PROXY_MODE, Scope, connect};
 use crate::cluster::SharedState;
 use crate::lease::Lease;
+use crate::port_clients::is_private_ipv6;
+use crate::request::PortMapping;
 use pannier_helper::Process;
 use pannier_util::errors::OrLog as _;
 use pannier_util::task::OwnedTask;
@@ -63,6 +66,11 @@ impl Proxies {
             other => drop(other),
         }
         self.withdraw(alloc)?;
+        let addresses = lease.ports.iter().filter(|mapping| !mapping.is_for_cluster).filter_map(PortMapping::single_address);
+        let public: BTreeSet<IpAddr> = addresses.filter(|address| !address.is_loopback() && !is_private_ipv6(*address)).collect();
+        if self.scope == Scope::Ipv6 && !public.is_empty() {
+            tracing::warn!(alloc, addresses = ?public, "ports at IPv6 addresses are closed to the outside; set `bridge_network_subnet_ipv6`");
+        }
         if lease.ports.is_empty() { Ok(false) } else { self.start(alloc).map(|()| true) }
     }
 

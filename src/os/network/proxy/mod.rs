@@ -49,7 +49,8 @@ const ONLY_UNTRANSLATABLE: &str = "untranslatable";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     All,
-    /// Those at an IPv6 address of the node. A link-local address is of no use without its interface.
+    /// Those at an IPv6 address of the node, for [insiders](crate::port_clients::Admission::Insiders) only.
+    /// A link-local address is of no use without its interface.
     Ipv6,
     /// For a bridge with IPv6: `::1` as a part of `::`, and the IPv6 ports for the cluster.
     Untranslatable,

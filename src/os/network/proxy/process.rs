@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::{DIRECTORY, HAND_OVER, ONLY_IPV6, ONLY_UNTRANSLATABLE, PROXY, Scope, connect, routes, tcp, udp};
 use crate::lease::{Lease, Leases};
 use crate::netlink::Protocol;
-use crate::port_clients::PortClients;
+use crate::port_clients::{Admission, PortClients};
 use pannier_helper::{Described, message};
 use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
@@ -55,11 +55,10 @@ fn run(state_dir: &Path, alloc: &str, scope: Scope) -> io::Result<()> {
         None => bind(&lease)?,
     };
     let control = unix_socket::bind(&directory, File::open(&directory)?, &name, 0o600)?;
-    let has_cluster_ports = lease.ports.iter().any(|mapping| mapping.is_for_cluster);
-    let allowed = if has_cluster_ports { Some(Arc::new(PortClients::open(state_dir)?)) } else { None };
+    let cluster = Arc::new(PortClients::open(state_dir)?);
     PROXY.ready()?;
     former.map_or(Ok(()), |mut former| former.write_all(&[HAND_OVER]))?;
-    let agent = runtime.block_on(serve(control, ports, &lease, allowed))?;
+    let agent = runtime.block_on(serve(control, ports, &lease, scope, cluster))?;
     // The agent waits until this connection is closed, and may then reuse the ports. The listening sockets are therefore closed first.
     drop(runtime);
     drop(agent);
@@ -90,11 +89,17 @@ async fn serve(
     control: net::UnixListener,
     (targets, mut sockets): Ports,
     lease: &Lease,
-    allowed: Option<Arc<PortClients>>,
+    scope: Scope,
+    cluster: Arc<PortClients>,
 ) -> io::Result<Option<UnixStream>> {
-    let allowed_at = |listen: SocketAddr| {
+    let admission_at = |listen: SocketAddr| {
         let is_for_cluster = lease.ports.iter().any(|mapping| mapping.is_for_cluster && mapping.host_port == listen.port());
-        if is_for_cluster { allowed.clone() } else { None }
+        match scope {
+            _ if is_for_cluster => Admission::Cluster(Arc::clone(&cluster)),
+            // Without nftables, the ports would otherwise be of no use.
+            Scope::All => Admission::Everybody,
+            Scope::Ipv6 | Scope::Untranslatable => Admission::Insiders(Arc::clone(&cluster)),
+        }
     };
     let (control, listeners, replaced) = (UnixListener::from_std(control)?, TaskSet::default(), watch::Sender::new(()));
     let (mut of_clients, mut served) = (sockets.split_off(sockets.len().min(2 * targets.len())).into_iter(), Vec::new());
@@ -105,11 +110,11 @@ async fn serve(
         }
         served.push((*target, Arc::clone(&sessions)));
         let listener = TcpListener::from_std(tcp.try_clone()?.into())?;
-        let allowed_by_tcp = allowed_at(listener.local_addr()?);
-        listeners.spawn(tcp::serve(listener, *target, allowed_by_tcp, replaced.subscribe()));
+        let tcp_admission = admission_at(listener.local_addr()?);
+        listeners.spawn(tcp::serve(listener, *target, tcp_admission, replaced.subscribe()));
         let socket = UdpSocket::from_std(udp.try_clone()?.into())?;
-        let allowed_by_udp = allowed_at(socket.local_addr()?);
-        listeners.spawn(udp::serve(socket.into(), *target, allowed_by_udp, sessions, replaced.subscribe()));
+        let udp_admission = admission_at(socket.local_addr()?);
+        listeners.spawn(udp::serve(socket.into(), *target, udp_admission, sessions, replaced.subscribe()));
     }
     let description = serde_json::to_string(&Described::new(lease))? + "\n";
     loop {

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
@@ -11,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::port_clients::PortClients;
+use crate::port_clients::Admission;
 use pannier_util::accept;
 
 /// Number of connections that the kernel queues until they are accepted.
@@ -28,12 +27,12 @@ pub fn bind(listen: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Returns when the proxy was replaced, and its last connection has ended. Without `allowed`, everybody may connect.
-pub async fn serve(listener: TcpListener, target: SocketAddr, allowed: Option<Arc<PortClients>>, mut replaced: watch::Receiver<()>) {
+/// Returns when the proxy was replaced, and its last connection has ended.
+pub async fn serve(listener: TcpListener, target: SocketAddr, admission: Admission, mut replaced: watch::Receiver<()>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            (client, _) = accept::retrying(|| listener.accept()) => drop(connections.spawn(pass_on(client, target, allowed.clone()))),
+            (client, _) = accept::retrying(|| listener.accept()) => drop(connections.spawn(pass_on(client, target, admission.clone()))),
             Some(_) = connections.join_next() => {}
             _ = replaced.changed() => break,
         }
@@ -43,10 +42,8 @@ pub async fn serve(listener: TcpListener, target: SocketAddr, allowed: Option<Ar
 }
 
 /// Forwards data until both sides have ended or one has failed. If the allocation does not respond, the client's connection is reset.
-async fn pass_on(mut client: TcpStream, target: SocketAddr, allowed: Option<Arc<PortClients>>) -> io::Result<()> {
-    if let Some(allowed) = allowed
-        && !allowed.admits(client.peer_addr()?.ip(), client.local_addr()?.ip())
-    {
+async fn pass_on(mut client: TcpStream, target: SocketAddr, admission: Admission) -> io::Result<()> {
+    if !admission.admits(client.peer_addr()?.ip(), client.local_addr()?.ip()) {
         return SockRef::from(&client).set_linger(Some(Duration::ZERO));
     }
     let mut server = match TcpStream::connect(target).await {

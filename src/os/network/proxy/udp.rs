@@ -15,7 +15,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::port_clients::PortClients;
+use crate::port_clients::Admission;
 use pannier_util::sync::lock;
 use pannier_util::task::TaskSet;
 
@@ -50,11 +50,11 @@ pub fn bind(listen: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Returns some time after the proxy was replaced. Without `allowed`, everybody may send.
+/// Returns some time after the proxy was replaced.
 pub async fn serve(
     socket: Arc<UdpSocket>,
     target: SocketAddr,
-    allowed: Option<Arc<PortClients>>,
+    admission: Admission,
     sessions: Sessions,
     mut replaced: watch::Receiver<()>,
 ) {
@@ -70,7 +70,7 @@ pub async fn serve(
         let known = lock(&sessions).get(&peer).filter(|session| is_open(session)).cloned();
         let session = match known {
             Some(session) => session,
-            None if allowed.as_ref().is_some_and(|allowed| !allowed.admits(peer.client.ip(), peer.local)) => continue,
+            None if !admission.admits(peer.client.ip(), peer.local) => continue,
             None => {
                 lock(&sessions).retain(|_, session| is_open(session));
                 let Ok(session) = open(target).await else { continue };

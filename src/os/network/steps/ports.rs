@@ -1,7 +1,7 @@
 //! The published ports of a node, and their firewall rules.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use super::Node;
 use crate::config::NetworkConfig;
@@ -75,5 +75,11 @@ pub(super) fn published(config: &NetworkConfig, lease: &Lease) -> Vec<Published>
         let translated = reachable.filter(move |mapping| address.is_ipv4() || !mapping.is_for_cluster);
         translated.map(move |mapping| Published { mapping: *mapping, address })
     };
-    addresses.into_iter().flatten().flat_map(of_address).collect()
+    let mut ports: Vec<Published> = addresses.into_iter().flatten().flat_map(of_address).collect();
+    if config.subnet_v6.is_none() {
+        // Another program may have the port at another address, so the rules concern only a proxy that listens at all of them.
+        let proxied = lease.ports.iter().filter(|mapping| mapping.host_ip == Some(Ipv6Addr::UNSPECIFIED.into()) && !mapping.is_for_cluster);
+        ports.extend(proxied.map(|mapping| Published { mapping: *mapping, address: lease.address.into() }));
+    }
+    ports
 }

@@ -197,7 +197,9 @@ impl AllocNetworks {
         let name = &plan.request.alloc;
         let group = assignment.job.group(&assignment.allocation.group);
         let is_public_only = group.is_some_and(|group| group.container_networks().any(|network| network.is_public_only));
-        if is_public_only || plan.request.ports.iter().any(|mapping| mapping.is_for_cluster) {
+        // The proxy of an IPv6 port must know the machines of the cluster, whose ingress connects to it.
+        let has_ipv6_port = assignment.allocation.ports.iter().any(|port| port.host_ip.parse::<std::net::Ipv6Addr>().is_ok());
+        if is_public_only || has_ipv6_port || plan.request.ports.iter().any(|mapping| mapping.is_for_cluster) {
             self.public_only.add(name);
         }
         if plan.request.mode == Mode::Bridge && BridgeNetwork::find(&self.state_dir, name).is_none() {

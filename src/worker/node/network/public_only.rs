@@ -1,5 +1,5 @@
-//! Keeps networks with `public_only`, such as those of previews, away from the cluster, and opens `@cluster` ports to its machines. The
-//! node follows the addresses of the cluster only while it has a network of either kind.
+//! Keeps networks with `public_only`, such as those of previews, away from the cluster, and opens `@cluster` ports and proxied IPv6 ports
+//! to its machines. The node follows the addresses of the cluster only while it has a network of either kind.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

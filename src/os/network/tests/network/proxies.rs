@@ -37,7 +37,7 @@ fn proxies(machine: &Machine) -> Vec<Pid> {
 }
 
 #[test]
-fn a_port_at_an_ipv6_address_reaches_a_bridge_without_ipv6() {
+fn a_port_at_an_ipv6_address_reaches_a_bridge_without_ipv6_only_from_inside() {
     on_machine(|mut machine| async move {
         machine.config.proxy = std::env::current_exe().unwrap();
         // Longer than the address of a Unix socket.
@@ -46,9 +46,11 @@ fn a_port_at_an_ipv6_address_reaches_a_bridge_without_ipv6() {
         let mut wanted = request("web", &[(8080, 80), (8081, 80)]);
         wanted.ports[0].host_ip = "2001:db8::1".parse().ok();
         let web = machine.manager.create(&wanted).await.unwrap();
-        let too_early = ask(&machine.outside, "[2001:db8::1]:8080").await;
+        let too_early = ask(&machine.host, "[2001:db8::1]:8080").await;
         assert_eq!(too_early.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
         serve(&namespace_of(&web), 80);
+        assert!(ask(&machine.outside, "[2001:db8::1]:8080").await.is_err(), "the task would see a private address");
+        machine.manager.set_port_clients(["2001:db8::2".parse().unwrap()].into()).await.unwrap();
         assert!(ask(&machine.outside, "[2001:db8::1]:8080").await.is_ok());
         assert_eq!(ask(&machine.outside, &format!("{HOST}:8081")).await.unwrap(), OUTSIDE, "nftables publishes the other port");
         machine.restart_agent();

@@ -21,8 +21,32 @@ fn a_port_at_all_addresses_answers_at_a_new_one() {
         serve(&namespace_of(&web), 80);
         ip("address add 198.51.100.9/24 dev wan0");
         assert_eq!(ask(&machine.outside, "198.51.100.9:8080").await.unwrap(), OUTSIDE);
-        ask(&machine.outside, "[2001:db8::1]:8080").await.unwrap();
         ask(&machine.host, "127.0.0.1:8080").await.unwrap();
+        machine.manager.remove("web").await.unwrap();
+        assert_eq!(machine.remains(), [""; 0]);
+    });
+}
+
+#[test]
+fn a_bridge_without_ipv6_refuses_ipv6_visitors_from_outside() {
+    on_machine(|mut machine| async move {
+        machine.config.proxy = std::env::current_exe().unwrap();
+        machine.restart_agent();
+        let web = machine.manager.create(&at_all_addresses(false)).await.unwrap();
+        serve(&namespace_of(&web), 80);
+        let refusal = ask(&machine.outside, "[2001:db8::1]:8080").await.unwrap_err();
+        assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused, "only then does a browser try IPv4");
+        ask(&machine.host, "[2001:db8::1]:8080").await.unwrap();
+        ask(&machine.host, "[::1]:8080").await.unwrap();
+
+        ip("address add fd00:9::1/64 dev wan0 nodad");
+        machine.outside.run(|| ip("address add fd00:9::2/64 dev wan0 nodad"));
+        ask(&machine.outside, "[fd00:9::1]:8080").await.unwrap();
+        machine.manager.set_port_clients(BTreeSet::from(["2001:db8::2".parse().unwrap()])).await.unwrap();
+        ask(&machine.outside, "[2001:db8::1]:8080").await.unwrap();
+
+        machine.restart_agent();
+        assert_eq!(machine.manager.repair(&[at_all_addresses(false)]).await.unwrap(), Repaired::default());
         machine.manager.remove("web").await.unwrap();
         assert_eq!(machine.remains(), [""; 0]);
     });
