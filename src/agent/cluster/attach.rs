@@ -23,6 +23,7 @@ use pannier_rpc::{RemoteLink, RpcError};
 use pannier_tls::{NewKey, TlsContext, is_issued_by};
 use pannier_util::backoff::{Backoff, with_jitter};
 use pannier_util::clock::Timestamp;
+use pannier_util::errors::root_cause;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -52,11 +53,14 @@ pub async fn keep_attached(link: Arc<RemoteLink>, front: Arc<Front>, node_of_ser
                     let front = Arc::clone(&front);
                     async move { Ok::<_, Infallible>(front.serve_tunnel(request).await) }
                 });
-                let ended = tokio::select! {
-                    ended = pannier_rpc::serve_tunnel(stream, service) => ended,
-                    () = link.left(&channel) => Ok(()),
+                let reason = tokio::select! {
+                    ended = pannier_rpc::serve_tunnel(stream, service) => match ended {
+                        Ok(()) => "the server has closed it".to_owned(),
+                        Err(error) => root_cause(&error),
+                    },
+                    () = link.left(&channel) => "the node has changed to another server".to_owned(),
                 };
-                tracing::debug!(server = channel.address(), ?ended, "detached");
+                tracing::info!(server = channel.address(), reason, "the tunnel for commands and logs has ended");
             }
             Err(error) => {
                 tracing::debug!(server = channel.address(), %error, "cannot attach, will try again");

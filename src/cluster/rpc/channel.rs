@@ -10,13 +10,13 @@ use futures_util::future::{BoxFuture, Shared};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::header::HeaderValue;
-use hyper::rt::{Read, Write};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio_rustls::TlsConnector;
@@ -25,17 +25,15 @@ use super::body::{self, Body, MAX_MESSAGE};
 use super::{Message, PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
 #[cfg(any(test, feature = "testing"))]
 use pannier_codec::LEVEL;
+use pannier_http2::{CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
 use pannier_model::security::Identity;
 use pannier_tls::{ClockComparison, PeerCertificate, SERVER_NAME, TlsContext, level_of};
+use pannier_util::errors::root_cause;
 use pannier_util::sync::lock;
 use pannier_util::task::{self, OwnedTask};
 
 /// Time-out for TCP connection and TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// HTTP/2 flow control windows, in bytes. They are large enough for snapshots and logs over long distances.
-const STREAM_WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// A channel to one peer. Clones share the connection.
 #[derive(Clone)]
@@ -281,7 +279,13 @@ impl Dial {
             }
         }
         let level = level_of(stream.get_ref().1.alpn_protocol());
-        let sender = handshake(TokioIo::new(stream)).await.map_err(|error| unreachable(error.to_string()))?;
+        let peer = address.to_owned();
+        let log_end = move |ended: hyper::Result<()>| {
+            if let Err(error) = ended {
+                tracing::debug!(peer, reason = root_cause(&error), "connection ended");
+            }
+        };
+        let sender = handshake(stream, log_end).await.map_err(|error| unreachable(error.to_string()))?;
         Ok(Connection { sender, level })
     }
 }
@@ -292,16 +296,15 @@ fn uri(target: &str) -> Result<hyper::Uri, RpcError> {
 
 /// Starts HTTP/2 as the client. A task transfers the data until the last sender and the last response body are dropped, or the peer closes
 /// the connection. It is detached because a body may stream for longer than its channel exists.
-pub(super) async fn handshake<T: Read + Write + Unpin + Send + 'static>(stream: T) -> hyper::Result<SendRequest<Body>> {
+pub(super) async fn handshake<T: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    stream: T,
+    on_end: impl FnOnce(hyper::Result<()>) + Send + 'static,
+) -> hyper::Result<SendRequest<Body>> {
     let (sender, connection) = Builder::new(TokioExecutor::new())
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .handshake(stream)
+        .handshake(TokioIo::new(Coalescing::client(stream)))
         .await?;
-    task::detach(async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "connection ended");
-        }
-    });
+    task::detach(connection.map(on_end));
     Ok(sender)
 }

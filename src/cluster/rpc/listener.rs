@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
+use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -21,6 +22,7 @@ use tokio_rustls::server::TlsStream;
 use super::body::{Body, CallerLevel, rejection};
 use super::keep_alive::{Accepted, METERED_HEADER};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
+use pannier_http2::{CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
 use pannier_model::security::Identity;
 use pannier_tls::{PeerCertificate, TlsContext, level_of};
 use pannier_util::accept;
@@ -131,12 +133,7 @@ impl Connection {
             let response = handle(Arc::clone(&handler), caller, request);
             async move { Ok::<_, Infallible>(response.await) }
         });
-        let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(self.config.max_streams)
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(8 << 20)
-            .serve_connection(TokioIo::new(stream), service);
+        let serving = http2_server(self.config.max_streams).serve_connection(TokioIo::new(Coalescing::server(stream)), service);
         tokio::time::timeout(stay, serving).await.map_err(|_| "its time is over")?.map_err(|error| error.to_string())
     }
 
@@ -147,6 +144,14 @@ impl Connection {
         let _turn = self.handshakes.acquire().await.map_err(|error| error.to_string())?;
         self.acceptor.accept(Accepted::new(stream, is_metered)).await.map(Box::new).map_err(|error| error.to_string())
     }
+}
+
+/// The settings for the server's end of a connection or tunnel.
+pub(super) fn http2_server(max_streams: u32) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.timer(TokioTimer::new()).max_concurrent_streams(max_streams);
+    builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    builder
 }
 
 fn handle(handler: Arc<impl Handler>, caller: Caller, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {

@@ -155,6 +155,74 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
     }
 }
 
+/// More frames of one byte than the crate `h2` keeps for a connection with a window of 8 MiB.
+const SMALL_MESSAGES: usize = 20_000;
+
+/// Reads each body only after its sender has finished, and responds with small messages.
+#[derive(Default)]
+struct LateReader {
+    sent: tokio::sync::Notify,
+}
+
+impl LateReader {
+    /// The messages arrive one by one.
+    fn small_messages(self: Arc<Self>) -> Body {
+        let pieces = futures_util::stream::unfold((self, 0), |(reader, count)| async move {
+            tokio::task::yield_now().await;
+            if count == SMALL_MESSAGES {
+                reader.sent.notify_one();
+                return None;
+            }
+            Some((Ok(Bytes::from_static(b"a")), (reader, count + 1)))
+        });
+        streamed(Box::pin(pieces))
+    }
+
+    async fn read(&self, body: Incoming) {
+        tokio::time::timeout(SECOND * 100, self.sent.notified()).await.unwrap();
+        assert_eq!(whole(body, SMALL_MESSAGES).await.unwrap().len(), SMALL_MESSAGES);
+    }
+
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
+        self.read(request.into_body()).await;
+        Response::new(self.small_messages())
+    }
+
+    async fn exchange(self: Arc<Self>, channel: &Channel) {
+        let response = channel.send(Request::new(Arc::clone(&self).small_messages())).await.unwrap();
+        self.read(response.into_body()).await;
+    }
+}
+
+impl Handler for LateReader {
+    fn handle(self: Arc<Self>, _: Caller, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {
+        self.respond(request).boxed()
+    }
+}
+
+#[tokio::test]
+async fn unread_small_messages_break_no_connection() {
+    let authority = TestAuthority::new();
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel = Channel::new(socket.local_addr().unwrap().to_string(), authority.member(Identity::server(2)), None);
+    let reader = Arc::new(LateReader::default());
+    let listener = Listener::new(socket, authority.member(Identity::server(1)), ListenerConfig::default());
+    pannier_util::task::detach(listener.serve(Arc::clone(&reader)));
+    reader.exchange(&channel).await;
+}
+
+#[tokio::test]
+async fn unread_small_messages_break_no_tunnel() {
+    let authority = TestAuthority::new();
+    let (address, echo, _serving) = listen(authority.member(Identity::server(1))).await;
+    let channel = Channel::new(address.to_string(), authority.member(Identity::client(NodeId(9))), None);
+    let reader = Arc::new(LateReader::default());
+    let of_node = Arc::clone(&reader);
+    let service = service_fn(move |request| Arc::clone(&of_node).respond(request).map(Ok::<_, std::convert::Infallible>));
+    pannier_util::task::detach(serve_tunnel(channel.tunnel(None).await.unwrap(), service));
+    reader.exchange(&echo.attached().await).await;
+}
+
 #[tokio::test]
 async fn a_tunnel_that_was_never_used_is_broken_when_its_node_is_gone() {
     let authority = TestAuthority::new();

@@ -10,15 +10,18 @@ use hyper::header::HeaderValue;
 use hyper::service::Service;
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::Notify;
 
 use super::body::{self, Body};
 use super::channel::{Channel, Connection, handshake};
+use super::listener::{MAX_STREAMS, http2_server};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, rejection};
 use pannier_codec::FIRST_LEVEL;
+use pannier_http2::Coalescing;
 use pannier_model::NodeId;
+use pannier_util::errors::root_cause;
 use pannier_util::task::OwnedTask;
 
 /// Limit of what a node sends through its tunnel before the first request, in bytes. It sends only its HTTP/2 settings.
@@ -52,11 +55,8 @@ where
     S::Future: Send + 'static,
     E: std::error::Error + Send + Sync + 'static,
 {
-    hyper::server::conn::http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(crate::listener::MAX_STREAMS)
-        .serve_connection(stream, service)
-        .await
+    let stream = TokioIo::new(Coalescing::server(TokioIo::new(stream)));
+    http2_server(MAX_STREAMS).serve_connection(stream, service).await
 }
 
 /// The server's side: accepts the tunnel that `request` asks for. The future returns the stream when the tunnel is open.
@@ -90,8 +90,13 @@ pub fn tunnel_channel(stream: Upgraded, name: String) -> Channel {
                 () = first_use.notified() => break,
             }
         }
-        let stream = TokioIo::new(tokio::io::join(Cursor::new(received).chain(reader), writer));
-        let sender = Box::pin(handshake(stream)).await.map_err(|error| unreachable(&error))?;
+        let stream = tokio::io::join(Cursor::new(received).chain(reader), writer);
+        let peer = node.clone();
+        let log_end = move |ended: hyper::Result<()>| match ended {
+            Ok(()) => tracing::debug!(peer, "the tunnel of a node was closed"),
+            Err(error) => tracing::info!(peer, reason = root_cause(&error), "the tunnel of a node has ended"),
+        };
+        let sender = Box::pin(handshake(stream, log_end)).await.map_err(|error| unreachable(&error))?;
         // A tunnel carries streamed requests. Messages would use the schema of the first release.
         Ok(Connection { sender, level: FIRST_LEVEL })
     });

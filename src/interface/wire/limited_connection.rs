@@ -10,14 +10,14 @@ use axum::http::{HeaderValue, StatusCode, Version, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioExecutor;
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::sync::Notify;
 
 use super::connection_limits::Access;
 use super::first_request::FirstRequest;
-use super::serve::Stream;
+use super::serve::{Stream, http_io};
 use pannier_util::query_string;
 
 /// How long the body of a refused request is read.
@@ -36,7 +36,7 @@ pub async fn serve(
     let close = Arc::clone(&closing);
     let limit = middleware::from_fn(move |request: Request, next: Next| respond(access, Arc::clone(&close), request, next));
     let service = TowerToHyperService::new(router.layer(limit));
-    let mut connection = Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(stream), service).into_owned());
+    let mut connection = Box::pin(builder.serve_connection_with_upgrades(http_io(stream), service).into_owned());
     tokio::select! {
         result = connection.as_mut() => return result.map_err(io::Error::other),
         () = closing.notified() => {}

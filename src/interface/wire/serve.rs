@@ -20,6 +20,7 @@ use tokio::task::JoinSet;
 use super::connection_limits::{Access, ConnectionLimits};
 use super::first_request::FirstRequest;
 use super::limited_connection;
+use pannier_http2::{CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
 use pannier_util::{accept, open_files};
 
 /// Limits for connections.
@@ -159,8 +160,7 @@ fn serve_connection(
         let stream = FirstRequest::new(opening.await?, header_read_timeout);
         match access {
             Access::Full => {
-                let connection =
-                    builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(router)).into_owned();
+                let connection = builder.serve_connection_with_upgrades(http_io(stream), TowerToHyperService::new(router)).into_owned();
                 watcher.watch(connection).await.map_err(io::Error::other)
             }
             Access::Brief => limited_connection::serve(builder, stream, router, access).await,
@@ -174,11 +174,16 @@ fn serve_connection(
 /// Serves one connection that is open already.
 pub async fn serve_stream(stream: Box<dyn Stream>, router: axum::Router) {
     let config = ServeConfig::default();
-    let stream = TokioIo::new(FirstRequest::new(stream, config.header_read_timeout));
+    let stream = http_io(FirstRequest::new(stream, config.header_read_timeout));
     let connection = http(&config).serve_connection_with_upgrades(stream, TowerToHyperService::new(router)).into_owned();
     if let Err(error) = connection.await {
         tracing::debug!(%error, "connection ended");
     }
+}
+
+/// Prepares a connection for the builder of [`http`].
+pub(super) fn http_io<T>(stream: T) -> TokioIo<Coalescing<T>> {
+    TokioIo::new(Coalescing::server(stream))
 }
 
 /// The HTTP settings of all connections.
@@ -187,5 +192,27 @@ pub(super) fn http(config: &ServeConfig) -> auto::Builder<TokioExecutor> {
     // Scripts search for headers in their documented case, such as `grep X-Nomad-Index`.
     builder.http1().timer(TokioTimer::new()).header_read_timeout(config.idle_timeout).title_case_headers(true);
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(Duration::from_secs(30));
+    builder.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     builder
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_http2::testing::Peer;
+
+    #[tokio::test]
+    async fn small_messages_to_a_busy_handler_break_no_connection() {
+        let busy = |request: axum::extract::Request| async move {
+            std::future::pending::<()>().await;
+            drop(request);
+        };
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let _serving = pannier_util::task::OwnedTask::spawn(serve_stream(Box::new(far), axum::Router::new().fallback(busy)));
+        let mut client = Peer::client(near).await.unwrap();
+        for stream in [1, 3] {
+            client.post(stream).await.unwrap();
+        }
+        client.send_small_messages().await.unwrap();
+    }
 }

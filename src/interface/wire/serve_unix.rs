@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::UnixListener;
@@ -10,7 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::first_request::FirstRequest;
-use super::serve::{ServeConfig, http};
+use super::serve::{ServeConfig, http, http_io};
 use pannier_util::accept;
 
 /// Serves `router` until `shutdown` resolves. Running requests can then finish within the drain time-out. Connections above the limit wait.
@@ -32,7 +31,7 @@ pub async fn serve_unix(listener: UnixListener, router: axum::Router, config: Se
             () = &mut shutdown => break,
         };
         let service = TowerToHyperService::new(router.clone());
-        let stream = TokioIo::new(FirstRequest::new(stream, config.header_read_timeout));
+        let stream = http_io(FirstRequest::new(stream, config.header_read_timeout));
         let served = graceful.watch(builder.serve_connection_with_upgrades(stream, service).into_owned());
         tasks.spawn(async move {
             let _permit = permit;

@@ -31,6 +31,7 @@ use super::workers::PerWorker;
 use super::{Limits, balance, lock, ports};
 use crate::api_socket;
 use crate::statistics::Responses;
+use pannier_http2::{CONNECTION_WINDOW, Coalescing};
 use pannier_util::task::OwnedTask;
 
 /// How long an instance that took no connection gets requests only as the last choice.
@@ -394,10 +395,12 @@ impl Connection {
         let (traffic, name) = (needs.traffic, needs.name.clone());
         if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
-            // Clients that do not read their responses must not use up the window of the connection.
-            builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(STREAM_WINDOW * MAX_STREAMS as u32);
-            let (sender, io) =
-                builder.max_send_buf_size(BUFFER).max_header_list_size(BUFFER as u32).handshake(TokioIo::new(stream)).await?;
+            builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+            let (sender, io) = builder
+                .max_send_buf_size(BUFFER)
+                .max_header_list_size(BUFFER as u32)
+                .handshake(TokioIo::new(Coalescing::client(stream)))
+                .await?;
             // Many requests share the connection. It ends when the last of them and the pool have dropped it.
             let go_away = GoAway::watch(io);
             return Ok(Self::Http2(Http2 { go_away, sender, name: name.map(Arc::new), users: Arc::new(()) }));

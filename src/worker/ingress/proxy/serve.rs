@@ -20,6 +20,7 @@ use super::batch::Batched;
 use super::connection::{self, Client, Stream};
 use super::limits::Timer;
 use super::{page, request};
+use pannier_http2::{CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
 
 pub const MAX_HEAD: usize = 64 * 1024;
 
@@ -59,7 +60,7 @@ impl Activity {
 /// `received` are the first bytes of the stream. `since` is when the connection was accepted.
 pub async fn serve(client: Arc<Client>, stream: Stream, received: Bytes, is_http2: bool, since: Instant) {
     let stream = if is_http2 { Box::new(Batched::new(stream)) } else { stream };
-    let io = TokioIo::new(ClientIo { stream, received, client: Arc::clone(&client) });
+    let io = ClientIo { stream, received, client: Arc::clone(&client) };
     let service = service_fn(|request| request::handle(Arc::clone(&client), request));
     let alarm = Box::pin(client.proxy().alarm.own().notified());
     let mut watchdog =
@@ -67,9 +68,8 @@ pub async fn serve(client: Arc<Client>, stream: Stream, received: Bytes, is_http
     if is_http2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.max_header_list_size(MAX_HEAD as u32).max_send_buf_size(BUFFER);
-        // One upload that an instance does not read must leave room for the others.
-        builder.initial_stream_window_size(1 << 20).initial_connection_window_size(4 << 20);
-        let mut connection = Box::pin(builder.serve_connection(io, service));
+        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        let mut connection = Box::pin(builder.serve_connection(TokioIo::new(Coalescing::server(io)), service));
         while watchdog.watch(connection.as_mut()).await == Verdict::ShutDown {
             connection.as_mut().graceful_shutdown();
         }
@@ -77,7 +77,7 @@ pub async fn serve(client: Arc<Client>, stream: Stream, received: Bytes, is_http
     }
     let mut builder = http1::Builder::new();
     builder.header_read_timeout(None).max_header_size(MAX_HEAD).max_headers(MAX_FIELDS).max_buf_size(BUFFER);
-    let mut connection = Box::new(builder.serve_connection(io, service).with_upgrades());
+    let mut connection = Box::new(builder.serve_connection(TokioIo::new(io), service).with_upgrades());
     let last = loop {
         match watchdog.watch(Pin::<&mut http1::UpgradeableConnection<_, _>>::new(&mut *connection)).await {
             Verdict::ShutDown => Pin::new(&mut *connection).graceful_shutdown(),

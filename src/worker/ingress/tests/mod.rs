@@ -8,6 +8,7 @@ mod http;
 mod options;
 mod process;
 mod refusals;
+mod small_messages;
 mod tags;
 mod tls;
 mod tunnels;
