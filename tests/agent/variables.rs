@@ -159,9 +159,12 @@ fn secret_blocks_reach_the_task_and_nothing_else() {
     assert_eq!(read(), "hidden-3 new");
 
     let source = format!("artifact {{\n source = \"{}/v1/${{secret.db.password}}\"\n }}", agent.address());
-    for (id, block, reason) in
-        [("url", &*source, "/v1/<redacted>"), ("slip", "env {\n A = \"${secret.db.pasword}\"\n }", "has no item \"pasword\"")]
-    {
+    let template = "env {\n B = \"../../../${secret.db.password}\"\n }\ntemplate {\n data = \"x\"\n destination = \"${B}\"\n }";
+    for (id, block, reason) in [
+        ("url", &*source, "/v1/<redacted>"),
+        ("path", template, "../<redacted>"),
+        ("slip", "env {\n A = \"${secret.db.pasword}\"\n }", "has no item \"pasword\""),
+    ] {
         let alloc = run(&agent, id, &job(id, "batch", "", "true", &format!("{of_vault}{block}")));
         assert!(events(&agent, &alloc).contains(reason), "{}", events(&agent, &alloc));
         assert!(!agent.get(&format!("/v1/allocation/{alloc}")).to_string().contains("hidden-"));

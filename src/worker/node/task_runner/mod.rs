@@ -16,6 +16,7 @@ pub mod machine;
 pub mod policy;
 mod pre_start;
 pub mod prefetch;
+mod redaction;
 pub mod restart;
 mod secret_artifacts;
 pub mod secrets;

@@ -13,6 +13,7 @@ use nix::sys::stat::Mode;
 
 use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
+use super::redaction::Redaction;
 use crate::offline::offline_cache::{MAX_FILE_BYTES, TaskCache, View, fallback_notice};
 use crate::storage::beneath;
 use crate::tasks::followed_data::Follower;
@@ -29,51 +30,35 @@ const STORED: &str = "secrets/.secret-blocks.json";
 /// The task can replace that file, so its size is limited.
 const MAX_STORED_SIZE: u64 = 16 << 20;
 
-const REDACTED: &str = "<redacted>";
-
 /// Values by the text of their reference, such as `secret.db.password`.
 type Values = BTreeMap<String, String>;
 
 /// The values that one start of a task uses. Clones share them.
 #[derive(Clone, Default)]
-pub struct TaskSecrets(Arc<OnceLock<Values>>);
+pub struct TaskSecrets(Arc<OnceLock<(Values, Redaction)>>);
 
 impl TaskSecrets {
     /// The names that an [`Interpolation`] resolves: those of `env`, and the references to secrets.
     pub fn beside<'a>(&self, env: &'a Values) -> Cow<'a, Values> {
-        let Some(secrets) = self.0.get() else { return Cow::Borrowed(env) };
+        let Some((secrets, _)) = self.0.get() else { return Cow::Borrowed(env) };
         Cow::Owned(env.iter().chain(secrets).map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
-    /// Removes the values from a message, also where it shows them quoted or as part of a URL.
+    /// Removes from a message of the node the values that it can quote.
     pub fn redact(&self, message: &str) -> String {
-        let mut forms: Vec<String> = self.0.get().into_iter().flat_map(Values::values).flat_map(|value| forms_of(value)).collect();
-        forms.retain(|form| !form.is_empty());
-        forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
-        let mut redacted = String::new();
-        let mut rest = message;
-        while let Some(next) = rest.chars().next() {
-            let length = forms.iter().find(|form| rest.starts_with(form.as_str())).map(String::len);
-            redacted += if length.is_some() { REDACTED } else { &rest[..next.len_utf8()] };
-            rest = &rest[length.unwrap_or(next.len_utf8())..];
-        }
-        redacted
+        self.0.get().map_or_else(|| message.to_owned(), |(_, redaction)| redaction.apply(message))
     }
-}
 
-fn forms_of(value: &str) -> Vec<String> {
-    let quoted = format!("{value:?}");
-    let mut forms = vec![value.to_owned(), quoted[1..quoted.len() - 1].to_owned()];
-    if let Ok(mut url) = reqwest::Url::parse("http://host/") {
-        url.set_path(value);
-        forms.push(url.path().trim_start_matches('/').to_owned());
+    /// Removes all values. A template or a command of the task can put any part of the environment into its error.
+    pub fn redact_all(&self, message: &str) -> String {
+        Redaction::of_all(self.0.get().into_iter().flat_map(|(values, _)| values.values())).apply(message)
     }
-    // Messages show a URL without its credentials and its query.
-    if let Some((_, rest)) = value.split_once("://") {
-        let without_query = rest.split('?').next().unwrap_or_default();
-        forms.push(without_query.rsplit('@').next().unwrap_or_default().to_owned());
+
+    /// Only the first call has an effect.
+    fn set(&self, task: &Task, values: Values) {
+        let redaction = Redaction::of_read_values(task, &values);
+        let _ = self.0.set((values, redaction));
     }
-    forms
 }
 
 /// Waits for the variables, and sets the values of `request.secrets`. `env`: for references in the paths. Returns whether the task
@@ -137,7 +122,7 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
     let written = content.and_then(|content| beneath::replace_beneath(request.dirs.root(), &stored_path(request), &content, 0o600, None));
     written.map_err(|error| LaunchFailure::transient(FailureKind::Setup, format!("cannot write {STORED}: {error}")))?;
     cache.update(|cached| cached.secrets = Some(values.clone()));
-    let _ = request.secrets.0.set(values);
+    request.secrets.set(task, values);
     Ok(true)
 }
 
@@ -169,19 +154,20 @@ pub(super) async fn peek(request: &LaunchRequest, env: &BTreeMap<String, String>
         let Data::Variables(found) = &*data else { return None };
         items.insert(*name, found.first()?.clone());
     }
-    request.secrets.0.set(values(task, &items).ok()?).ok()
+    request.secrets.set(task, values(task, &items).ok()?);
+    Some(())
 }
 
 /// Sets the values of `request.secrets` to those that an earlier agent started the task with.
 pub fn adopt(request: &LaunchRequest) {
-    let Some(values) = stored(request) else { return };
+    let Some((task, values)) = request.task().ok().zip(stored(request)) else { return };
     // The cache lacks them if it was turned off, or if an older release started the task.
     if values.iter().map(|(reference, value)| reference.len() + value.len()).sum::<usize>() <= MAX_FILE_BYTES {
         request.cache().update(|cached| {
             cached.secrets.get_or_insert_with(|| values.clone());
         });
     }
-    let _ = request.secrets.0.set(values);
+    request.secrets.set(task, values);
 }
 
 fn stored_path(request: &LaunchRequest) -> PathBuf {
@@ -242,23 +228,4 @@ fn values(task: &Task, variables: &BTreeMap<&str, VariableEntry>) -> Result<Valu
         values.insert(reference.to_owned(), value.clone());
     }
     Ok(values)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_lose_every_form_of_a_value() {
-        let values = ["a \"b\"ä", "https://me:pw@files.example/private?key=1", "", "red"];
-        let secrets =
-            TaskSecrets(Arc::new(OnceLock::from(values.map(|value| (value.to_owned(), value.to_owned())).into_iter().collect::<Values>())));
-        for (message, expected) in [
-            (format!("ö {0} and {0:?}", values[0]), "ö <redacted> and \"<redacted>\""),
-            ("http://host/a%20%22b%22%C3%A4: 404".to_owned(), "http://host/<redacted>: 404"),
-            ("https://files.example/private: 404".to_owned(), "https://<redacted>: 404"),
-        ] {
-            assert_eq!(secrets.redact(&message), expected);
-        }
-    }
 }

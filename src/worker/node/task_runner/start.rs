@@ -62,10 +62,13 @@ pub(super) async fn start(
         }
         plan.results = Some(request.dirs.root().to_owned());
     }
-    let handle = request.shared.runtime.launch(&plan).await?;
+    // The error of a failed command has its output.
+    let runs_commands = matches!(&plan.kind, LaunchKind::Process(process) if !process.post_start.is_empty());
+    let launched = request.shared.runtime.launch(&plan).await.map_err(LaunchFailure::from);
+    let handle = launched.map_err(|failure| if runs_commands { request.without_secrets(failure) } else { failure })?;
     made.into_iter().for_each(|made| written::note_filled(&request.dirs, &request.task, made).or_log());
     if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {
-        request.events.warn(DRIVER, &format!("a command of `post_start` {error}"));
+        request.events.warn(DRIVER, &format!("a command of `post_start` {}", request.secrets.redact_all(&error.to_string())));
     }
     Ok(Some(handle))
 }

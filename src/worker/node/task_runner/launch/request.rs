@@ -139,7 +139,13 @@ impl LaunchRequest {
             ran_before: self.ran_before,
             cache: self.cache(),
         };
-        Ok(TaskTemplates::prepare(self.group()?, self.task()?, scope, &self.shared.followed)?)
+        TaskTemplates::prepare(self.group()?, self.task()?, scope, &self.shared.followed)
+            .map_err(|error| self.without_secrets(error.into()))
+    }
+
+    /// For the failure of something that sees the task's whole environment.
+    pub(in crate::task_runner) fn without_secrets(&self, failure: LaunchFailure) -> LaunchFailure {
+        LaunchFailure { problem: self.secrets.redact_all(&failure.problem), ..failure }
     }
 
     pub(in crate::task_runner) fn context(&self, set_up: &SetUp) -> Result<TaskContext, LaunchFailure> {
