@@ -57,7 +57,7 @@ impl UiArgs {
         if self.authenticate {
             return self.serve(session, &path).await;
         }
-        let address = session.client.address();
+        let address = session.client.find_address().await;
         let mut url = format!("{}{path}", address.to_string().trim_end_matches('/'));
         if self.one_time {
             anyhow::ensure!(
@@ -68,7 +68,7 @@ impl UiArgs {
             url = format!("{url}?ott={}", session.client.create_one_time_token().await?.one_time_token.one_time_secret_id);
         }
         self.open(&url)?;
-        if !is_local(address) && !self.one_time {
+        if !is_local(&address) && !self.one_time {
             note(
                 "The browser warns about the cluster's certificate, and the page asks for a token. `pannier ui -authenticate` avoids both",
             );
@@ -163,7 +163,7 @@ pub fn open_job_page(client: &Client, id: &str) {
 
 /// Prints the address to standard error, because scripts read the command's standard output.
 fn open_page(client: &Client, path: &str) {
-    let url = format!("{}{path}", client.address().to_string().trim_end_matches('/'));
+    let url = format!("{}{path}", client.reached_address().to_string().trim_end_matches('/'));
     note(&format!("Web interface: {url}"));
     open_browser(&url);
 }

@@ -12,7 +12,7 @@ use pannier_model::node::DEFAULT_HTTP_PORT;
 pub enum Address {
     /// `host:port`.
     Http { authority: String },
-    /// As [`Self::Http`], over TLS.
+    /// As [`Self::Http`], over TLS. A name may lack its port, which the client then finds out.
     Https { authority: String },
     /// The path of a Unix socket.
     Unix { path: PathBuf },
@@ -24,6 +24,14 @@ impl Address {
         match self {
             Self::Http { authority } | Self::Https { authority } => authority,
             Self::Unix { .. } => "localhost",
+        }
+    }
+
+    /// The host of an HTTPS address that names no port.
+    pub(super) fn host_without_port(&self) -> Option<&str> {
+        match self {
+            Self::Https { authority } if !authority.contains(':') => Some(authority),
+            _ => None,
         }
     }
 
@@ -51,7 +59,9 @@ impl FromStr for Address {
             Some(_) => return Err(invalid("the scheme has to be http, https or unix")),
             None => (None, text),
         };
-        let authority = rest.trim_end_matches('/');
+        // The address of a page of the web interface also names the API.
+        let authority = rest.split_once("/ui/").map_or(rest, |(authority, _)| authority).trim_end_matches('/');
+        let authority = authority.strip_suffix("/ui").unwrap_or(authority);
         if authority.is_empty() || authority.contains(['/', '?', '#', '@', ' ']) {
             return Err(invalid("expected http://host:port or unix:///path"));
         }
@@ -62,7 +72,9 @@ impl FromStr for Address {
         if let Some(number) = port.strip_prefix(':') {
             number.parse::<u16>().map_err(|_| invalid("the port has to be a number up to 65535"))?;
         }
-        let authority = if port.is_empty() { format!("{authority}:{DEFAULT_HTTP_PORT}") } else { authority.to_owned() };
+        // The ingress serves the API only by name.
+        let may_be_ingress = is_secure && parsed.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_err();
+        let authority = if port.is_empty() && !may_be_ingress { format!("{authority}:{DEFAULT_HTTP_PORT}") } else { authority.to_owned() };
         Ok(if is_secure { Self::Https { authority } } else { Self::Http { authority } })
     }
 }
@@ -99,6 +111,9 @@ mod tests {
             ("[::1]:4646", "http://[::1]:4646"),
             ("http://[::1]:4646", "http://[::1]:4646"),
             ("https://10.0.0.1", "https://10.0.0.1:4646"),
+            ("https://api.example", "https://api.example"),
+            ("api.example/ui", "https://api.example"),
+            ("https://api.example/ui/jobs?q=a", "https://api.example"),
             ("unix:///run/pannier.sock", "unix:///run/pannier.sock"),
         ] {
             assert_eq!(text.parse::<Address>().unwrap().to_string(), shown, "{text}");

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -16,7 +17,9 @@ use tokio::net::TcpStream;
 
 use super::address::Address;
 use super::keep_alive::ProbedStream;
+use super::port_choice;
 use super::tls::Tls;
+use pannier_model::node::DEFAULT_HTTP_PORT;
 
 /// Long enough for a far-away cluster, short enough for a person who mistyped an address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,29 +33,46 @@ pub(super) struct Connector {
     address: Address,
     /// For `https`.
     tls: Option<Tls>,
+    /// The port that has answered, if the address names none.
+    found_port: Arc<OnceLock<u16>>,
 }
 
 impl Connector {
     pub(super) fn new(address: Address, tls: Option<Tls>) -> Self {
-        Self { address, tls }
+        Self { address, tls, found_port: Arc::default() }
+    }
+
+    /// The address with its port. Before the first connection, a missing port is that of an agent.
+    pub(super) fn full_address(&self) -> Address {
+        let Some(host) = self.address.host_without_port() else { return self.address.clone() };
+        Address::Https { authority: format!("{host}:{}", self.found_port.get().copied().unwrap_or(DEFAULT_HTTP_PORT)) }
+    }
+
+    /// The host whose port has yet to be found.
+    pub(super) fn unresolved_host(&self) -> Option<&str> {
+        self.address.host_without_port().filter(|_| self.found_port.get().is_none())
     }
 
     /// Opens a connection without probes. A WebSocket session cannot be resumed, so it has to outlast a short loss of the network.
-    pub(super) async fn connect(address: Address, tls: Option<Tls>) -> io::Result<Box<dyn Duplex>> {
-        Self::connect_with(address, tls, Ok::<TcpStream, io::Error>).await
+    pub(super) async fn connect(&self) -> io::Result<Box<dyn Duplex>> {
+        Box::pin(self.connect_with(Ok::<TcpStream, io::Error>)).await
     }
 
     /// `wrap` is applied to a TCP connection, below TLS.
-    async fn connect_with<S: Duplex + 'static>(
-        address: Address,
-        tls: Option<Tls>,
-        wrap: fn(TcpStream) -> io::Result<S>,
-    ) -> io::Result<Box<dyn Duplex>> {
+    async fn connect_with<S: Duplex + 'static>(&self, wrap: fn(TcpStream) -> io::Result<S>) -> io::Result<Box<dyn Duplex>> {
+        let Some(host) = self.unresolved_host() else { return self.open(self.full_address(), wrap).await };
+        let open = |port| self.open(Address::Https { authority: format!("{host}:{port}") }, wrap);
+        let (port, stream) = Box::pin(port_choice::connect(host, open)).await?;
+        self.found_port.get_or_init(|| port);
+        Ok(stream)
+    }
+
+    async fn open<S: Duplex + 'static>(&self, address: Address, wrap: fn(TcpStream) -> io::Result<S>) -> io::Result<Box<dyn Duplex>> {
         let connecting = async {
             match address {
                 Address::Http { authority } => Ok(Box::new(wrap(dial(&authority).await?)?) as Box<dyn Duplex>),
                 Address::Https { authority } => {
-                    let tls = tls.ok_or_else(|| io::Error::other("no TLS settings"))?;
+                    let tls = self.tls.as_ref().ok_or_else(|| io::Error::other("no TLS settings"))?;
                     let stream = wrap(dial(&authority).await?)?;
                     Ok(Box::new(tls.encrypt(&authority, stream).await?) as Box<dyn Duplex>)
                 }
@@ -101,8 +121,8 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let connecting = Self::connect_with(self.address.clone(), self.tls.clone(), ProbedStream::new);
-        Box::pin(async move { Ok(Transport(TokioIo::new(connecting.await?))) })
+        let connector = self.clone();
+        Box::pin(async move { Ok(Transport(TokioIo::new(connector.connect_with(ProbedStream::new).await?))) })
     }
 }
 
@@ -161,7 +181,7 @@ mod tests {
     async fn the_connection_of_a_session_is_not_probed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let agent = listener.local_addr().unwrap();
-        let _session = Connector::connect(format!("http://{agent}").parse().unwrap(), None).await.unwrap();
+        let _session = Connector::new(format!("http://{agent}").parse().unwrap(), None).connect().await.unwrap();
         let (_accepted, client) = listener.accept().await.unwrap();
         // A row has the local and the remote address, the state, the queues and the timer. Timer 2 sends the probes.
         let ports = format!(":{:04X} 0100007F:{:04X} ", client.port(), agent.port());

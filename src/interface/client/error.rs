@@ -6,7 +6,6 @@ use hyper::{HeaderMap, StatusCode};
 use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
 
 use super::address::Address;
-use pannier_model::node::DEFAULT_HTTP_PORT;
 use pannier_util::clock::Timestamp;
 use pannier_wire::TOKEN_NOT_FOUND;
 use pannier_wire::project::{PROJECT_NOT_FOUND, RELEASE_NOT_FOUND};
@@ -193,27 +192,13 @@ fn connect_text(address: &Address, reason: &io::Error) -> String {
         Address::Https { .. } => "set NOMAD_ADDR or -address",
         _ => "start one with `pannier agent -dev` or set NOMAD_ADDR / -address",
     };
-    let may_be_wrong_port = matches!(tls_error, None | Some(rustls::Error::InvalidCertificate(_))) && is_name_with_default_port(address);
-    let port = if may_be_wrong_port { ". If the name is the agents' `-api-host`, write its port: `https://NAME:443`" } else { "" };
-    format!("cannot reach the agent at {address}: {text}; {way_out}{port}")
-}
-
-/// A browser takes port 443 for `https://NAME`, and this client takes the agent's port.
-fn is_name_with_default_port(address: &Address) -> bool {
-    let Address::Https { authority } = address else { return false };
-    authority.rsplit_once(':').is_some_and(|(host, port)| host.ends_with(char::is_alphabetic) && port.parse() == Ok(DEFAULT_HTTP_PORT))
+    let ports = if address.host_without_port().is_some() { ", port 4646 or 443" } else { "" };
+    format!("cannot reach the agent at {address}{ports}: {text}; {way_out}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_port_of_the_ingress_is_proposed_for_a_name_without_a_port() {
-        let proposes = |address: &str| connect_text(&address.parse().unwrap(), &io::ErrorKind::TimedOut.into()).contains("NAME:443");
-        assert!(proposes("https://api.example"));
-        assert!(!proposes("https://api.example:443") && !proposes("https://10.0.0.1") && !proposes("http://api.example"));
-    }
 
     #[test]
     fn plain_http_is_only_proposed_for_a_server_without_tls() {

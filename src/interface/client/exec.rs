@@ -9,7 +9,7 @@ use hyper::{Request, Uri};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error as SocketError, Message, handshake::client::generate_key};
 
-use super::connector::{Connector, Duplex};
+use super::connector::Duplex;
 use super::{Address, ApiRequest, Client, ClientError, status_text};
 use pannier_wire::types::exec::{ExecInputFrame, ExecOutputFrame, ExecStream, TerminalSize};
 
@@ -68,7 +68,7 @@ impl Client {
             request.headers_mut().insert(name, value);
         }
         let address = self.options.address.clone();
-        let stream = Connector::connect(address.clone(), self.options.tls.clone()).await;
+        let stream = self.connector.connect().await;
         let stream = stream.map_err(|reason| ClientError::Connect { address: address.clone(), reason })?;
         match tokio_tungstenite::client_async(request, stream).await {
             Ok((socket, _)) => {

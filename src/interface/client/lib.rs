@@ -28,6 +28,7 @@ mod node_pools;
 mod nodes;
 mod objects;
 mod operator;
+mod port_choice;
 mod program;
 mod projects;
 mod quotas;
@@ -133,6 +134,7 @@ pub struct Indexed<T> {
 #[derive(Clone)]
 pub struct Client {
     http: Http,
+    connector: Connector,
     /// The socket for root of the same agent. Set after the first search for it.
     root: Arc<OnceCell<Option<Http>>>,
     options: ClientOptions,
@@ -171,12 +173,26 @@ fn explain_missing_leader(members: &[AgentMember]) -> String {
 
 impl Client {
     pub fn new(options: ClientOptions) -> Self {
-        let http = new_http(Connector::new(options.address.clone(), options.tls.clone()));
-        Self { http, root: Arc::default(), options, is_stale: false, is_local_view: false }
+        let connector = Connector::new(options.address.clone(), options.tls.clone());
+        Self { http: new_http(connector.clone()), connector, root: Arc::default(), options, is_stale: false, is_local_view: false }
     }
 
     pub fn address(&self) -> &Address {
         &self.options.address
+    }
+
+    /// The address for other programs, such as a browser. It has the port at which a request has reached the agent.
+    pub fn reached_address(&self) -> Address {
+        self.connector.full_address()
+    }
+
+    /// Like [`Self::reached_address`], for a client that may not have sent a request.
+    pub async fn find_address(&self) -> Address {
+        if self.connector.unresolved_host().is_some() {
+            // If no port answers, that of an agent is as good as the other.
+            let _ = self.connector.connect().await;
+        }
+        self.reached_address()
     }
 
     pub fn has_token(&self) -> bool {

@@ -99,7 +99,7 @@ impl Client {
             return None;
         }
         let address = Address::Unix { path: Path::new(&data_dir).join(ROOT_SOCKET) };
-        Connector::connect(address.clone(), None).await.ok()?;
+        Connector::new(address.clone(), None).connect().await.ok()?;
         Some(address)
     }
 }

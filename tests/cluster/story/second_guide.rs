@@ -53,8 +53,8 @@ pub fn follow(site: &Site) {
     let (other, _) = site.machines().into_iter().find(|(name, _)| *name != database).expect("another machine");
     guide.substitute("pannier network enable", &format!("pannier network enable -range {}", network::RANGE));
     guide.substitute("registry.example.org/blog:1.0", &image("1.1"));
-    guide.substitute("https://pannier.example.org:443", "http://127.0.0.1:4646");
-    guide.substitute("https://staging.example.org:443", "http://localhost:4646");
+    guide.substitute("https://pannier.example.org", "http://127.0.0.1:4646");
+    guide.substitute("https://staging.example.org", "http://localhost:4646");
     // No provider of logins is set up.
     guide.substitute("pannier login", "pannier context list");
     guide.substitute("worker-2", other);

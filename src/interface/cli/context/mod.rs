@@ -44,7 +44,7 @@ pub struct Name {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  pannier context add production https://pannier.example.org:443 -token @token.txt
+  pannier context add production https://pannier.example.org -token @token.txt
   pannier context add staging https://192.0.2.1:4646 -ca-cert ca.pem")]
 pub struct AddArgs {
     #[command(flatten)]

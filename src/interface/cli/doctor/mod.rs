@@ -25,7 +25,7 @@ Examples:
   sudo ./pannier doctor -join 10.0.0.1
   sudo pannier doctor -data-dir /srv/pannier
   sudo pannier doctor -cluster
-  pannier doctor -cluster -json -address https://pannier.example.org:443")]
+  pannier doctor -cluster -json -address https://pannier.example.org")]
 pub struct DoctorArgs {
     /// Directory for the agent's data; that of the installed agent or /var/lib/pannier by default
     #[arg(long, value_name = "DIR")]

@@ -152,7 +152,7 @@ impl ApiArgs {
         }
         let target = session.client.scoped(request.clone()).target();
         if self.dryrun {
-            print(&self.curl(&method, session.client.address(), &target))?;
+            print(&self.curl(&method, &session.client.find_address().await, &target))?;
             return Ok(Exit::Ok);
         }
         if self.verbose {
