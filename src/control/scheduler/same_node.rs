@@ -101,12 +101,11 @@ impl SameNode {
 
     /// Why the job cannot run on this node.
     pub fn unmet(&self, fleet: &Fleet, ord: NodeOrd) -> Option<UnmetRequirement> {
-        let text = match self {
-            Self::On { node, .. } if fleet.node(ord).id == *node => return None,
-            Self::On { .. } | Self::Split(..) => "the job is on another node".to_owned(),
-            Self::Open(needs) => needs.lack(fleet, ord)?,
-        };
-        Some(UnmetRequirement::SameNode(format!("same_node: {text}").into()))
+        match self {
+            Self::On { node, .. } if fleet.node(ord).id == *node => None,
+            Self::On { .. } | Self::Split(..) => Some(for_whole_job("the job is on another node")),
+            Self::Open(needs) => needs.lack(fleet, ord),
+        }
     }
 
     /// Completes the metrics of instances that found no place. `has_volumes`: their own volumes have explained a wait for the node.
@@ -151,18 +150,25 @@ impl SameNode {
 }
 
 impl Needs {
-    fn lack(&self, fleet: &Fleet, ord: NodeOrd) -> Option<String> {
+    fn lack(&self, fleet: &Fleet, ord: NodeOrd) -> Option<UnmetRequirement> {
         if !self.profiles.iter().all(|profile| profile.allows(fleet, ord, None)) {
-            return Some("the requirements of another group".to_owned());
+            return Some(for_whole_job("the requirements of another group"));
         }
         let own = || self.own.iter().filter(|row| row.node_id == fleet.node(ord).id);
         let is_own = |port: u16| own().any(|row| row.ports.iter().any(|held| held.value == port));
         if let Some((port, group)) = self.static_ports.iter().find(|(port, _)| fleet.usage(ord).ports.contains(port) && !is_own(*port)) {
-            return Some(format!("port {port} of group {group} is taken"));
+            return Some(match UnmetRequirement::exhausted(fleet.node(ord), fit::Dimension::Port(*port)) {
+                of_ingress @ UnmetRequirement::PortOfIngress(_) => of_ingress,
+                _ => for_whole_job(&format!("port {port} of group {group} is taken")),
+            });
         }
         let needed = own().fold(fleet.effective_request(ord, self.requested), |needed, row| fit::subtract(needed, row.requested));
-        fleet.first_exhausted(ord, needed).map(|dimension| format!("{dimension} for all groups"))
+        fleet.first_exhausted(ord, needed).map(|dimension| for_whole_job(&format!("{dimension} for all groups")))
     }
+}
+
+fn for_whole_job(what: &str) -> UnmetRequirement {
+    UnmetRequirement::SameNode(format!("same_node: {what}").into())
 }
 
 /// The node of the job beside which a command runs.

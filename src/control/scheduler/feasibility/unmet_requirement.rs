@@ -3,7 +3,8 @@
 use std::fmt;
 
 use pannier_model::fit::Dimension;
-use pannier_model::{Operand, Text};
+use pannier_model::ingress::LISTENERS_ATTRIBUTE;
+use pannier_model::{Node, Operand, Text};
 
 /// One missing requirement. `Display` writes the text for users.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,9 +39,23 @@ pub enum UnmetRequirement {
     FreeDisk,
     /// The node has not enough left of an amount, a port or devices.
     Exhausted(Dimension),
+    /// The node's ingress listens at a static port of the group.
+    PortOfIngress(u16),
     NoDynamicPort,
     /// The node has room, but holds it for another job.
     UnreservedRoom,
+}
+
+impl UnmetRequirement {
+    /// What a node lacks if this dimension is exhausted there.
+    pub fn exhausted(node: &Node, dimension: Dimension) -> Self {
+        let listeners = node.attributes.get(LISTENERS_ATTRIBUTE).into_iter().flat_map(|names| names.split(','));
+        let mut addresses = listeners.flat_map(|name| [false, true].map(|is_tls| node.listener_address(name, is_tls))).flatten();
+        match dimension {
+            Dimension::Port(port) if addresses.any(|address| address.port() == port) => Self::PortOfIngress(port),
+            _ => Self::Exhausted(dimension),
+        }
+    }
 }
 
 impl fmt::Display for UnmetRequirement {
@@ -64,6 +79,7 @@ impl fmt::Display for UnmetRequirement {
             Self::FreeDisk => f.write_str("a disk that is not nearly full"),
             Self::EndOfHold => f.write_str("the end of its hold, to get this version"),
             Self::Exhausted(dimension) => dimension.fmt(f),
+            Self::PortOfIngress(port) => write!(f, "network: the ingress holds port {port}"),
             Self::NoDynamicPort => f.write_str("network: no free dynamic port"),
             Self::UnreservedRoom => f.write_str("capacity: held for a job ahead in the queue"),
         }

@@ -57,7 +57,7 @@ impl Counts {
                 Obstacle::NoDynamicPort => exhaust(&mut metrics, node, UnmetRequirement::NoDynamicPort.to_string().into()),
                 Obstacle::Reserved => exhaust(&mut metrics, node, UnmetRequirement::UnreservedRoom.to_string().into()),
                 Obstacle::Exhausted(dimension) => {
-                    exhaust(&mut metrics, node, dimension.to_string().into());
+                    exhaust(&mut metrics, node, UnmetRequirement::exhausted(node, dimension).to_string().into());
                     if let Some(free) = Free::short(packer, ord).find(|free| free.dimension == dimension) {
                         let most = largest.entry(dimension).or_insert(free);
                         *most = free.max(*most);

@@ -171,7 +171,7 @@ impl Analysis<'_> {
                 if !short.is_empty() {
                     return;
                 }
-                UnmetRequirement::Exhausted(dimension)
+                UnmetRequirement::exhausted(node, dimension)
             }
             Obstacle::NoDynamicPort => UnmetRequirement::NoDynamicPort,
             Obstacle::Reserved => UnmetRequirement::UnreservedRoom,
@@ -251,6 +251,11 @@ impl Analysis<'_> {
                 format!("{wanted} more {} with {lack} ({nodes} {verb} nothing else)", plural(wanted, "node"))
             }
             UnmetRequirement::ClusterNetwork => format!("fix what `pannier network status` says about the nodes: {would_do}"),
+            UnmetRequirement::PortOfIngress(port) if self.is_of_compose() => {
+                format!("remove {port} from `ports`, and let the ingress route to the service with `hosts` in `x-pannier`")
+            }
+            UnmetRequirement::PortOfIngress(port) => format!("leave out `static = {port}`, and give the service an `ingress` block"),
+            UnmetRequirement::Exhausted(Dimension::Port(port)) if self.is_of_compose() => format!("publish another port than {port}"),
             UnmetRequirement::Exhausted(Dimension::Port(port)) => format!("leave out `static = {port}`: the node then chooses a free port"),
             UnmetRequirement::SuccessfulStarts => format!("remove the cause of the failed starts: {would_do}"),
             UnmetRequirement::UnreservedRoom => format!("a higher `priority` than the jobs ahead in the queue: {would_do}"),
@@ -273,6 +278,10 @@ impl Analysis<'_> {
                 format!("without the constraint `{lack}`: {would_do}")
             }
         })
+    }
+
+    fn is_of_compose(&self) -> bool {
+        self.request.job.project().or(self.request.job.one_off_of()).is_some()
     }
 
     fn writes_to(&self, volume: &str) -> bool {

@@ -56,6 +56,32 @@ fn a_service_with_allow_waits_for_a_node_in_the_cluster_network() {
 }
 
 #[test]
+fn a_port_of_the_ingress_is_named_as_such() {
+    use pannier_model::ingress::{LISTENERS_ATTRIBUTE, address_attribute};
+
+    let mut state = FakeState::new(1);
+    state.edit_node(1, |node| {
+        node.resources.reserved_ports = vec![22, 80];
+        node.attributes.insert(LISTENERS_ATTRIBUTE.into(), "public".into());
+        node.attributes.insert(address_attribute("public", false).into(), "[::]:80".into());
+    });
+    let publishing = |number: u16| {
+        let label = "main".into();
+        let port =
+            pannier_model::Port { label, static_port: Some(number), to: 0, host_network: "".into(), ignore_collision: false, range: None };
+        let mut wanted = asking(10, 1);
+        wanted.meta.insert(pannier_model::project::PROJECT_KEY.into(), "wanted".into());
+        wanted.groups[0].networks = vec![pannier_model::Network { ports: vec![port], ..Default::default() }];
+        wanted
+    };
+    let (missing, changes) = told(&mut state, publishing(80));
+    assert_eq!(missing, [" x1: network: the ingress holds port 80"]);
+    assert!(changes.iter().any(|change| change.contains("`hosts` in `x-pannier`")), "{changes:?}");
+    assert_eq!(told(&mut state, Job { same_node: true, ..publishing(80) }).0, missing);
+    assert_eq!(told(&mut state, publishing(22)).0, [" x1: network: reserved port collision 22"]);
+}
+
+#[test]
 fn a_shortage_says_what_is_free_and_what_would_do() {
     let mut state = fleet();
     state.edit_node(1, |node| node.resources.memory = MebiBytes(3120));
