@@ -140,6 +140,8 @@ pub fn convert<'a>(context: &Context<'a>, mount: &Mount<'a>, writable: &[PathBuf
         // The command needs no job.
     } else if source.starts_with("~/") && !context.sources.scope(field.place).variables.contains_key("HOME") {
         in_unknown_home(context, mount, &path, writable, group);
+    } else if source.starts_with('/') && below.is_none() && is_path_of_sites(context, &path, writable, group) {
+        of_node(context, mount, &path, group);
     } else if !source.starts_with(['/', '~']) || is_in_project(context, &path) {
         relative(context, mount, &path, writable, group);
     } else if let Some(below) = below.filter(|below| !slug(below).is_empty()) {
@@ -185,6 +187,15 @@ fn in_unknown_home<'a>(context: &Context<'a>, mount: &Mount<'a>, literal: &Path,
     } else {
         relative(context, mount, literal, writable, group);
     }
+}
+
+/// Whether an absolute path is that of each site, even inside the project's directory. A deployed volume or copy stays what it is.
+fn is_path_of_sites(context: &Context<'_>, path: &Path, writable: &[PathBuf], group: &Group<'_>) -> bool {
+    let target = &context.options.target;
+    let mut in_project = path.ancestors().filter(|ancestor| is_in_project(context, ancestor));
+    let is_in_volume = in_project.any(|ancestor| sent::has_volume(context, &origin(context, ancestor)));
+    let may_be_copy = target.defaults.is_some() && !writable.iter().any(|other| other == path);
+    context.has_sites && !group.is_earlier && (target.paths.contains(path) || !(is_in_volume || may_be_copy))
 }
 
 fn is_in_project(context: &Context<'_>, path: &Path) -> bool {

@@ -95,11 +95,11 @@ pub fn roles(services: &[Field<'_>], all: &[Field<'_>], context: &Context<'_>) -
         implied.extend(
             lenders.iter().filter_map(|item| Some((item.node.text()?.split(':').next().filter(|name| *name != "container")?, item.place))),
         );
-        if let Some((owner, place)) =
-            peek(*service, "network_mode").and_then(|mode| Some((mode.node.text()?.strip_prefix("service:")?, mode.place)))
+        if let Some(mode) = peek(*service, "network_mode")
+            && let Some(owner) = network_owner(mode, project, all)
         {
             roles[index].network_owner = Some(owner.to_owned());
-            implied.push((owner, place));
+            implied.push((owner, mode.place));
         }
         for (name, place) in implied {
             if dependencies.iter().all(|known| known.name != name) {
@@ -168,6 +168,17 @@ pub fn roles(services: &[Field<'_>], all: &[Field<'_>], context: &Context<'_>) -
     }
     report_cycle(services, &edges);
     roles
+}
+
+/// The service that `network_mode` names, as `service:NAME` or by the name of its container.
+fn network_owner<'a>(mode: Field<'a>, project: &str, all: &[Field<'a>]) -> Option<&'a str> {
+    let text = mode.node.text()?;
+    let Some(container) = text.strip_prefix("container:") else { return text.strip_prefix("service:") };
+    let has_name = |service: &&Field<'a>| match peek(**service, "container_name") {
+        Some(name) => name.node.text() == Some(container),
+        None => container == format!("{project}-{}-1", service.key),
+    };
+    all.iter().find(has_name).map(|service| service.key)
 }
 
 pub fn has_global_mode(service: Field<'_>) -> bool {

@@ -152,9 +152,12 @@ pub fn convert<'a>(context: &Context<'a>, service: &Fields<'a>, mounts: &[Mount<
             binds::convert(context, mount, writable, group);
         }
     }
-    if context.options.target.is_of_cluster {
+    if context.options.target.is_of_cluster || context.options.confinement.is_some() {
         for item in service.items("volumes_from") {
-            item.warn("only the mounts in the file are shared, and no `VOLUME` of an image", "list such a directory in `volumes` there");
+            item.warn(
+                "`volumes_from` shares only the mounts in the file, and no `VOLUME` of an image",
+                "list such a directory in the `volumes` of the other service",
+            );
         }
     }
     for item in service.items("tmpfs") {

@@ -29,12 +29,16 @@ pub fn convert<'a>(context: &Context<'a>, service: &Fields<'a>, group: &mut Grou
             group.config.set("network_mode", mode);
             group.is_on_bridge = false;
         }
-        Some((field, mode)) => match mode.strip_prefix("service:") {
+        Some((field, mode)) => match &group.role.network_owner {
             Some(owner) => {
                 group.config.set_at("network_mode", format!("group:{owner}").as_str(), field.place);
                 group.is_on_bridge = false;
             }
-            None => _ = field.expected::<()>("bridge, host, none or `service:NAME`"),
+            None => {
+                refuse_mode(field, mode);
+                // A network without a mode would cause a second error.
+                group.network.set("mode", "bridge");
+            }
         },
     }
     docker_network(context, service, group);
@@ -64,6 +68,16 @@ pub fn convert<'a>(context: &Context<'a>, service: &Fields<'a>, group: &mut Grou
         service.without_effect(&["ports"], "the container has no network of its own to publish ports from");
     }
     service.without_effect(&["external_links"], "other jobs are reached as NAME.service.consul");
+}
+
+fn refuse_mode(field: Field<'_>, mode: &str) {
+    match mode.strip_prefix("container:") {
+        Some(name) => field.error(
+            format!("the project has no container named {name:?}"),
+            "write `service:NAME` with a service of this file; an `external` network reaches other projects",
+        ),
+        None => _ = field.expected::<()>("bridge, host, none, `service:NAME` or `container:NAME`"),
+    }
 }
 
 fn docker_network(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_>) {

@@ -105,6 +105,13 @@ volumes:
 }
 
 #[test]
+fn volumes_from_says_what_it_does_not_share() {
+    let mut directory = Directory::new("services: {php: {image: php, volumes: [/uploads]}, web: {image: web, volumes_from: [php]}}");
+    directory.options.target.is_of_cluster = true;
+    assert!(warnings(&directory.project()).contains("`volumes_from` shares only the mounts in the file"));
+}
+
+#[test]
 fn a_bind_becomes_files_a_volume_or_a_path_of_the_node() {
     let compose = "
 services:

@@ -36,3 +36,22 @@ fn anybody_keeps_a_route_but_only_for_its_address() {
         assert_eq!(has_route(&job(&directory)), is_kept);
     }
 }
+
+#[test]
+fn a_container_of_the_project_lends_its_network_like_its_service() {
+    let with_mode = |mode: &str| {
+        let others = "vpn: {image: vpn, container_name: tunnel}, db: {image: db}";
+        Directory::new(&format!("services: {{app: {{image: app, network_mode: '{mode}'}}, {others}}}"))
+    };
+    for (container, service) in [("container:tunnel", "service:vpn"), ("container:shop-db-1", "service:db")] {
+        assert_eq!(job(&with_mode(container)), job(&with_mode(service)));
+    }
+    for (mode, expected) in [
+        ("container:other", "no container named \"other\""),
+        ("container:shop-vpn-1", "no container named \"shop-vpn-1\""),
+        ("overlay", "`container:NAME`"),
+    ] {
+        let errors = with_mode(mode).errors();
+        assert!(matches!(&errors[..], [error] if error.contains(expected)), "{errors:?}");
+    }
+}

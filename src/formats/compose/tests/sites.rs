@@ -94,3 +94,30 @@ fn a_deployed_service_keeps_its_memory_if_both_rules_give_the_same_disk() {
         assert_eq!(again.groups[0].requested(), job.groups[0].requested());
     }
 }
+
+#[test]
+fn an_absolute_path_in_the_project_is_that_path_at_the_sites_unless_it_is_deployed_otherwise() {
+    let with_mount = |directory: Directory, source: &str, mode: &str| {
+        let text =
+            format!("services: {{till: {{image: till, volumes: ['{source}:/out:{mode}']}}}}\nx-pannier: {{sites: all, binds: volumes}}");
+        directory.with("compose.yaml", text)
+    };
+    let job = |directory: &Directory| {
+        pannier_jobspec::parse_hcl(&directory.project().jobspecs()[0].text, "job", &Default::default()).unwrap().job
+    };
+    for mode in ["rw", "ro"] {
+        let directory = Directory::new("").with("out/receipt", "1");
+        let path = directory.path("out").display().to_string();
+        let directory = with_mount(directory, "./out", mode);
+        let sent = job(&directory);
+        let mut directory = with_mount(directory, &path, mode);
+        let mounted = job(&directory);
+        assert_eq!(mounted.groups[0].tasks[0].node_mounts().len(), 1, "{mode}");
+        assert_eq!(sent.groups[0].tasks[0].node_mounts().len(), 0, "{mode}");
+        for deployed in [sent, mounted] {
+            directory.options.target = Default::default();
+            directory.options.target.note_job(&deployed);
+            assert_eq!(job(&directory).groups[0].tasks[0].node_mounts(), deployed.groups[0].tasks[0].node_mounts(), "{mode}");
+        }
+    }
+}
