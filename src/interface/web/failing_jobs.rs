@@ -7,6 +7,7 @@ use std::time::Instant;
 use crate::page_context::PageContext;
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Principal, Resource};
+use pannier_model::condition::ConditionKind;
 use pannier_model::newest_runs::{EndedRun, NewestRuns};
 use pannier_model::run::IMAGE_RUNS;
 use pannier_model::{Job, JobKey, JobStatus};
@@ -50,6 +51,12 @@ fn failing_jobs(state: &VisibleState) -> BTreeSet<JobKey> {
 pub fn with_failed_runs(conditions: &[Condition]) -> BTreeSet<JobKey> {
     let of_runs = conditions.iter().filter(|condition| condition.stands_for_runs());
     of_runs.map(|condition| JobKey::new(condition.namespace.as_str(), condition.job_id.as_str())).collect()
+}
+
+/// Whether the visitors of the job get errors. Its instances may all be healthy.
+pub fn fails_requests(conditions: &[Condition], key: &JobKey) -> bool {
+    let mut serious = conditions.iter().filter(|condition| condition.kind == ConditionKind::RouteFailing.name() && !condition.minor);
+    serious.any(|condition| *condition.job_id == *key.id && *condition.namespace == *key.namespace)
 }
 
 /// A run counts as the job that launched it.

@@ -108,7 +108,17 @@ async fn about_job(
     Query(filter): Query<pages::allocations::logs::Filter>,
 ) -> Response {
     let is_job = |name: &str| context.state.job(&pages::jobs::job::key_of(name)).is_some();
-    match name.rsplit_once('/').filter(|(job, _)| is_job(job) && !is_job(&name)) {
+    let tab = name.rsplit_once('/').filter(|(job, _)| is_job(job) && !is_job(&name));
+    let job = context.state.job(&pages::jobs::job::key_of(tab.map_or(&name, |(job, _)| job)));
+    let context = match tab {
+        // That page gets the conditions by itself.
+        Some((_, "project")) => context.clone(),
+        Some(_) => context.for_states(job.is_some_and(|job| job.is_routed())).await,
+        // The conditions of a run are those of its parent.
+        None if job.is_some_and(|job| job.parent_id.is_none()) => context.with_conditions().await,
+        None => context.clone(),
+    };
+    match tab {
         Some((job, "versions")) => asked(&context, pages::jobs::versions::render(&context, job, &search).await),
         Some((job, "sites")) => asked(&context, Box::pin(pages::jobs::fleet::render(&context, job, &search)).await),
         Some((job, "logs")) => found(&context, pages::allocations::logs::render(&context, job, &filter).await),

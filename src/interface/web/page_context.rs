@@ -17,6 +17,7 @@ use pannier_api::{MISSING_CAPABILITY_HEADER, Remote, VisibleState};
 use pannier_auth::Principal;
 use pannier_state::Store;
 use pannier_util::query_string;
+use pannier_wire::types::alert::Condition;
 
 /// Handles a request to the HTTP API, including the check of permissions.
 pub type ApiHandler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
@@ -97,6 +98,8 @@ pub struct PageContext {
     /// Whether a user waits for the page. Updates in the background have more time.
     is_navigation: bool,
     remote: Option<Remote>,
+    /// Empty, except after [`Self::with_conditions`].
+    pub(crate) conditions: Arc<[Condition]>,
 }
 
 /// An error of the API.
@@ -131,11 +134,22 @@ impl FromRequestParts<Arc<Site>> for PageContext {
             parameters: query_string::parse(query).unwrap_or_default(),
             is_navigation: parts.headers.get("sec-fetch-dest").is_some_and(|destination| destination == "document"),
             remote: parts.extensions.get().cloned(),
+            conditions: Arc::default(),
         })
     }
 }
 
 impl PageContext {
+    /// Adds the conditions of the cluster, which `pannier status` also shows. Listing them is costly in a large cluster.
+    pub(crate) async fn with_conditions(&self) -> Self {
+        Self { conditions: Box::pin(crate::pages::alerts::conditions(self)).await.into(), ..self.clone() }
+    }
+
+    /// Like [`Self::with_conditions`], for a page that shows only the states of jobs. Conditions change only those of routed jobs.
+    pub(crate) async fn for_states(&self, has_routes: bool) -> Self {
+        if has_routes { self.with_conditions().await } else { self.clone() }
+    }
+
     /// A parameter of the page's address. Empty if it is not there.
     pub fn parameter(&self, name: &str) -> &str {
         self.parameters.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)

@@ -3,7 +3,7 @@
 use futures_util::future::join3;
 use maud::{Markup, html};
 
-use super::{alerts, jobs, namespaces, nodes, overview_figures, problems};
+use super::{jobs, namespaces, nodes, overview_figures, problems};
 use crate::charts::usage::{self, Usage};
 use crate::charts::{Marker, Range};
 use crate::components::{self, Severity};
@@ -26,8 +26,9 @@ pub async fn render(context: &PageContext) -> Markup {
         let is_allowed = context.state.allows(Capability::NodeRead, Resource::Any) && context.state.nodes().next().is_some();
         if is_allowed { Some(usage::fetch(context, &crate::pages::nodes::resources::over(range, String::new())).await) } else { None }
     };
-    let (conditions, usage, jobs) = join3(alerts::conditions(context), measure, jobs::summary(context, MAX_JOBS)).await;
-    layout::page(context, "Overview", "/ui/", &content(context, &conditions, usage.as_ref(), range, &jobs))
+    let (context, usage, of_jobs) = join3(context.with_conditions(), measure, jobs::fetch_usage(context)).await;
+    let jobs = jobs::summary(&context, &of_jobs, MAX_JOBS);
+    layout::page(&context, "Overview", "/ui/", &content(&context, &context.conditions, usage.as_ref(), range, &jobs))
 }
 
 fn content(context: &PageContext, conditions: &[Condition], usage: Option<&Usage>, range: Range, jobs: &Markup) -> Markup {

@@ -9,11 +9,10 @@ use super::{nodes, volumes};
 use crate::charts::current;
 use crate::charts::usage::{self, Usage};
 use crate::components::{self, Severity, figure};
-use crate::failing_jobs::{counted_as, is_failing, with_failed_runs, without_earlier_runs};
+use crate::failing_jobs::{counted_as, fails_requests, is_failing, with_failed_runs, without_earlier_runs};
 use crate::page_context::PageContext;
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
-use pannier_model::condition::ConditionKind;
 use pannier_model::project_release::ReleasePhase;
 use pannier_model::{Deployment, DeploymentStatus, NodeStatus};
 use pannier_util::byte_size::human_size;
@@ -52,16 +51,13 @@ fn of_nodes(state: &VisibleState) -> Markup {
 }
 
 fn of_jobs(state: &VisibleState, conditions: &[Condition]) -> Markup {
-    let routes: Vec<_> =
-        conditions.iter().filter(|condition| condition.kind == ConditionKind::RouteFailing.name() && !condition.minor).collect();
     let mut failing_jobs = with_failed_runs(conditions);
     let mut active_jobs = failing_jobs.clone();
     let mut all_jobs = failing_jobs.clone();
     let [mut running, mut wanted, mut canaries, mut unknown] = [0_u64; 4];
     for job in without_earlier_runs(state) {
         let condition = state.job_condition(job);
-        let fails = is_failing(&condition.status)
-            || routes.iter().any(|route| *route.job_id == *job.key.id && *route.namespace == *job.key.namespace);
+        let fails = is_failing(&condition.status) || fails_requests(conditions, &job.key);
         let is_active = fails || matches!(condition.status, ConditionStatus::Running | ConditionStatus::Starting);
         all_jobs.insert(counted_as(job));
         if !is_active {

@@ -27,6 +27,19 @@ const MAX_CARDS: usize = 3;
 /// Number of affected jobs in a card.
 const MAX_AFFECTED: usize = 8;
 
+/// The page of a job or project shows these with its instances, runs, deployments, releases or restarts.
+const SHOWN_ELSEWHERE: [ConditionKind; 9] = [
+    ConditionKind::OutOfMemory,
+    ConditionKind::RestartLoop,
+    ConditionKind::JobFailed,
+    ConditionKind::RunFailed,
+    ConditionKind::NoCapacity,
+    ConditionKind::ChecksFailing,
+    ConditionKind::DeploymentFailed,
+    ConditionKind::RolledBack,
+    ConditionKind::RestartHalted,
+];
+
 /// The problems of a job.
 pub fn render(condition: &JobCondition) -> Markup {
     html! {
@@ -90,17 +103,19 @@ pub fn of_cluster(context: &PageContext, all: &[Condition]) -> Markup {
     }
 }
 
-/// The conditions of the volumes that these jobs ask for.
-pub async fn of_volumes(context: &PageContext, jobs: &[&Job]) -> Markup {
-    let ids: BTreeSet<String> =
-        context.state.volumes().filter(|volume| is_volume_of(volume, jobs)).map(|volume| volume.id.to_string()).collect();
-    // Listing the conditions is costly in a large cluster.
-    if ids.is_empty() {
+/// The conditions of these jobs and of the volumes that they ask for, apart from those that have their own part of the page.
+pub fn of_jobs(context: &PageContext, jobs: &[&Job]) -> Markup {
+    if context.conditions.is_empty() {
         return html! {};
     }
-    let mut conditions = alerts::conditions(context).await;
-    conditions.retain(|condition| ids.contains(&condition.volume_id));
-    of_cluster(context, &conditions)
+    let volumes: BTreeSet<String> =
+        context.state.volumes().filter(|volume| is_volume_of(volume, jobs)).map(|volume| volume.id.to_string()).collect();
+    let is_of_job = |condition: &Condition| {
+        jobs.iter().any(|job| *condition.job_id == *job.key.id && *condition.namespace == *job.key.namespace)
+            && !SHOWN_ELSEWHERE.into_iter().any(|kind| is(condition, kind))
+    };
+    let own = context.conditions.iter().filter(|condition| volumes.contains(&condition.volume_id) || is_of_job(condition));
+    of_cluster(context, &own.cloned().collect::<Vec<_>>())
 }
 
 fn is(condition: &Condition, kind: ConditionKind) -> bool {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use crate::components::{self, Severity};
+use crate::failing_jobs::fails_requests;
 use crate::page_context::PageContext;
 use crate::pages::{ingress, sources};
 use pannier_api::VisibleState;
@@ -52,6 +53,15 @@ pub fn status(state: &VisibleState, job: &Job, condition: &JobCondition) -> Mark
     let next = job.periodic.as_ref().filter(|_| word == "scheduled").and_then(|periodic| periodic.next_launch(now));
     let text = next.map_or_else(|| word.to_owned(), |next| format!("{word}, next {}", launch_time(next, now)));
     severity(state, job, condition).label(&text)
+}
+
+/// The state of a job that may have routes, with its severity. Running instances do not make a job good whose visitors get errors.
+pub fn served_status(context: &PageContext, job: &Job, condition: &JobCondition) -> (Severity, Markup) {
+    let severity = severity(&context.state, job, condition);
+    if severity != Severity::Bad && fails_requests(&context.conditions, &job.key) {
+        return (Severity::Bad, Severity::Bad.label("failing requests"));
+    }
+    (severity, status(&context.state, job, condition))
 }
 
 fn launch_time(at: Timestamp, now: Timestamp) -> String {
@@ -173,7 +183,7 @@ pub fn header(context: &PageContext, job: &Job, condition: &JobCondition, tab: T
         ("Namespace", html! { @if &*job.key.namespace != "default" { (job.key.namespace) } }),
     ];
     html! {
-        (components::title(&job.key.id, &status(state, job, condition), &actions))
+        (components::title(&job.key.id, &served_status(context, job, condition).1, &actions))
         div class=[(tab != Tab::Summary).then_some("wide")] { (components::facts(&facts)) }
         (tabs(job, tab))
     }

@@ -46,6 +46,7 @@ fn content(context: &PageContext, job: &Job, search: &Search, total: &usage::Usa
     html! {
         (crate::pages::jobs::facts::header(context, job, &condition, Tab::Summary))
         (trouble(&condition))
+        (problems::of_jobs(context, &[job]))
         (crate::restarts::render(context, &job.key))
         (crate::pages::jobs::details::unplaced(state, job))
         (crate::pages::jobs::deployment::render(context, job, &versions))

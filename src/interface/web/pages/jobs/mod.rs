@@ -62,7 +62,9 @@ impl<'a> Row<'a> {
 
 /// `search.q` is a part of the name, `search.status` a state as the page or the API has it. Both may be empty.
 pub async fn render(context: &PageContext, search: &Search) -> Markup {
-    let usage = fetch_usage(context).await;
+    let has_routes = context.state.jobs().any(|job| job.is_routed());
+    let (usage, context) = tokio::join!(fetch_usage(context), context.for_states(has_routes));
+    let context = &context;
     let state = &context.state;
     let (part, status, namespace) = (search.q.as_str(), search.status.as_str(), search.namespace.as_str());
     let named = state.jobs().filter(|job| job.key.id.contains(part) || job.name.contains(part));
@@ -72,12 +74,12 @@ pub async fn render(context: &PageContext, search: &Search) -> Markup {
     };
     let mut rows: Vec<Row<'_>> = named.map(|job| Row::new(job)).filter(|row| status.is_empty() || has_status(row)).collect();
     let order = Order::new("/ui/jobs", &[("q", part), ("status", status), ("namespace", namespace)], &search.sort);
-    arrange(state, &order, &mut rows);
+    arrange(context, &order, &mut rows);
     let (shown, parts) = order.part(&rows, search.page);
     let is_filtered = !part.is_empty() || !status.is_empty() || !namespace.is_empty();
     // Batches come first, because their runs can fill many pages of the list.
     let batches = html! { @if status.is_empty() { (batches::matching(context, part)) } };
-    let list = if shown.is_empty() { components::empty("No job matches.", &html! {}) } else { table(state, &order, shown, &usage) };
+    let list = if shown.is_empty() { components::empty("No job matches.", &html! {}) } else { table(context, &order, shown, &usage) };
     let content = html! {
         (components::title("Jobs", &html! {}, &html! { @if !rows.is_empty() || is_filtered { (overview::run_button(context, namespace)) } }))
         @if rows.is_empty() && !is_filtered { (batches) (overview::first_job(context)) }
@@ -91,21 +93,20 @@ pub async fn render(context: &PageContext, search: &Search) -> Markup {
 }
 
 /// The section of the overview, with at most `limit` jobs. Empty if there is none.
-pub async fn summary(context: &PageContext, limit: usize) -> Markup {
-    let usage = fetch_usage(context).await;
+pub fn summary(context: &PageContext, usage: &Usage, limit: usize) -> Markup {
     let state = &context.state;
     // Parents say how their last run went, and a condition does so for images.
     let is_listed = |job: &Job| job.parent_id.is_none() && (job.status != JobStatus::Dead || !job.is_image_run());
     let mut rows: Vec<Row<'_>> =
         state.jobs().filter(|job| is_listed(job) && context.shows(&job.key.namespace)).map(|job| Row::new(job)).collect();
-    arrange(state, &Order::new("", &[], "state"), &mut rows);
-    let table = table(state, &Order::new("/ui/jobs", &[], ""), &rows[..rows.len().min(limit)], &usage);
+    arrange(context, &Order::new("", &[], "state"), &mut rows);
+    let table = table(context, &Order::new("/ui/jobs", &[], ""), &rows[..rows.len().min(limit)], usage);
     let note = format!("{}, problems first", rows.len());
     html! { @if !rows.is_empty() { (components::section("Jobs", &note, &html! { a href="/ui/jobs" { "All jobs" } }, &table)) } }
 }
 
 /// The last hour of each job.
-async fn fetch_usage(context: &PageContext) -> Usage {
+pub async fn fetch_usage(context: &PageContext) -> Usage {
     if context.state.jobs().nth(MAX_MEASURED).is_some() {
         return Usage::default();
     }
@@ -120,7 +121,8 @@ async fn fetch_usage(context: &PageContext) -> Usage {
     usage::fetch(context, &request).await
 }
 
-fn table(state: &VisibleState, order: &Order<'_>, rows: &[Row<'_>], usage: &Usage) -> Markup {
+fn table(context: &PageContext, order: &Order<'_>, rows: &[Row<'_>], usage: &Usage) -> Markup {
+    let state = &context.state;
     let all = &usage.history.series;
     let columns = [
         ("CPU, MHz", "wide", Metric::Cpu, Unit::Megahertz),
@@ -147,7 +149,7 @@ fn table(state: &VisibleState, order: &Order<'_>, rows: &[Row<'_>], usage: &Usag
                         @let series = all.iter().find(|series| *series.job_id == *job.key.id && *series.namespace == *job.key.namespace);
                         tr id={ (job.key.id) "@" (job.key.namespace) } {
                             td class="wraps" { (components::job_name(&job.key)) }
-                            td { (crate::pages::jobs::facts::status(state, job, condition)) }
+                            td { (facts::served_status(context, job, condition).1) }
                             td { (crate::pages::jobs::facts::instances(state, job, condition)) }
                             td class="text brief" { (image(state, job)) }
                             @if has_routes { td class="text brief" { @if let Some(route) = ingress::of_job(state, job).first() { (ingress::address(route)) } } }
@@ -190,17 +192,17 @@ fn filter(context: &PageContext, part: &str, status: &str, namespace: &str) -> M
     }
 }
 
-fn arrange(state: &VisibleState, order: &Order<'_>, rows: &mut [Row<'_>]) {
-    order.arrange(rows, |column, one, other| compare(state, column, one, other));
+fn arrange(context: &PageContext, order: &Order<'_>, rows: &mut [Row<'_>]) {
+    order.arrange(rows, |column, one, other| compare(context, column, one, other));
 }
 
 /// States are ordered by severity.
-fn compare(state: &VisibleState, column: &str, one: &Row<'_>, other: &Row<'_>) -> Ordering {
+fn compare(context: &PageContext, column: &str, one: &Row<'_>, other: &Row<'_>) -> Ordering {
+    let state = &context.state;
     match column {
         "job" => one.job.key.id.cmp(&other.job.key.id),
         "state" => {
-            let rank =
-                |row: &Row<'_>| *row.severity.get_or_init(|| crate::pages::jobs::facts::severity(state, row.job, row.condition(state)));
+            let rank = |row: &Row<'_>| *row.severity.get_or_init(|| facts::served_status(context, row.job, row.condition(state)).0);
             rank(one).cmp(&rank(other)).then_with(|| one.condition(state).status.as_str().cmp(other.condition(state).status.as_str()))
         }
         "running" => one.condition(state).running.cmp(&other.condition(state).running),

@@ -56,17 +56,16 @@ pub fn source_of<'a>(state: &'a VisibleState, key: &JobKey) -> Option<&'a str> {
 }
 
 /// The state of the job that fares worst. A release that has succeeded says nothing about the services now.
-fn status(state: &VisibleState, jobs: &[&Job], latest: Option<&ProjectRelease>) -> Markup {
-    let of_jobs = jobs.iter().map(|job| {
-        let condition = state.job_condition(job);
-        (facts::severity(state, job, &condition), facts::status(state, job, &condition))
-    });
+fn status(context: &PageContext, jobs: &[&Job], latest: Option<&ProjectRelease>) -> Markup {
+    let of_jobs = jobs.iter().map(|job| facts::served_status(context, job, &context.state.job_condition(job)));
     let of_release = latest.filter(|release| release.status.is_open()).map(|_| (Severity::Busy, components::state("deploying")));
     of_release.into_iter().chain(of_jobs).min_by_key(|(severity, _)| *severity).map(|(_, label)| label).unwrap_or_default()
 }
 
 pub async fn render(context: &PageContext, page: usize) -> Markup {
-    let statuses = project_api::list(context).await;
+    let has_routes = context.state.jobs().any(|job| job.is_routed());
+    let (statuses, context) = tokio::join!(project_api::list(context), context.for_states(has_routes));
+    let context = &context;
     let state = &context.state;
     let mut projects = BTreeMap::<JobKey, Vec<&Job>>::new();
     for job in state.jobs_for(Capability::ReadJob).filter(|job| context.shows(&job.key.namespace)) {
@@ -91,7 +90,7 @@ pub async fn render(context: &PageContext, page: usize) -> Markup {
             p role="alert" { "The releases cannot be read: " (error.message) }
         }
         @for group in shown.chunk_by(|(one, _), (other, _)| one.namespace == other.namespace) {
-            @let cells = html! { @for (key, jobs) in group { (row(state, key, jobs, statuses.as_deref().unwrap_or_default())) } };
+            @let cells = html! { @for (key, jobs) in group { (row(context, key, jobs, statuses.as_deref().unwrap_or_default())) } };
             (components::section(&group[0].0.namespace, "namespace", &html! {}, &components::table(&headings, &cells)))
         }
         (parts)
@@ -99,13 +98,13 @@ pub async fn render(context: &PageContext, page: usize) -> Markup {
     layout::page(context, "Projects", ADDRESS, &content)
 }
 
-fn row(state: &VisibleState, key: &JobKey, jobs: &[&Job], statuses: &[ProjectStatus]) -> Markup {
+fn row(context: &PageContext, key: &JobKey, jobs: &[&Job], statuses: &[ProjectStatus]) -> Markup {
     let found = statuses.iter().find(|project| *project.name == *key.id && *project.namespace == *key.namespace);
     let latest = found.and_then(|project| project.latest_release.as_ref());
     html! {
         tr id={ (key.id) "@" (key.namespace) } {
             td class="wraps" { a class="name" href=(address(key)) { (key.id) } }
-            td { (status(state, jobs, latest)) }
+            td { (status(context, jobs, latest)) }
             td class="number wide" { (jobs.iter().map(|job| job.groups.len()).sum::<usize>()) }
             td class="text" {
                 @if let Some(release) = latest {

@@ -21,12 +21,12 @@ pub async fn render(context: &PageContext, key: &JobKey, search: &Search) -> Opt
     let jobs = super::without_removed(super::jobs_of(state, key));
     let first = *jobs.first()?;
     let address = super::address(key);
-    let (status, history, variables, containers, volume_problems) = tokio::join!(
+    let (status, history, variables, containers, observed) = tokio::join!(
         project_api::status(context, key),
         project_api::releases(context, key),
         Box::pin(project_variables::section(context, &key.namespace, &key.id)),
         Box::pin(services::render(context, &jobs, Range::of(&search.range), &address)),
-        Box::pin(problems::of_volumes(context, &jobs)),
+        context.with_conditions(),
     );
     let current = status.ok().and_then(|status| status.current_release);
     let latest = history.as_ref().ok().and_then(|history| history.first());
@@ -36,12 +36,12 @@ pub async fn render(context: &PageContext, key: &JobKey, search: &Search) -> Opt
         ("Namespace", html! { (key.namespace) }),
     ];
     let content = html! {
-        (components::title(&key.id, &super::status(state, &jobs, latest), &editor::button(context, &first.key)))
+        (components::title(&key.id, &super::status(&observed, &jobs, latest), &editor::button(context, &first.key)))
         (components::facts(&summary))
         (facts::tabs(first, Tab::Services))
         @if let Some(release) = latest { (releases::lead(context, key, release)) }
         @for own in &jobs { (job::trouble(&state.job_condition(own))) (crate::restarts::render(context, &own.key)) }
-        (volume_problems)
+        (problems::of_jobs(&observed, &jobs))
         (service_table::render(state, &jobs))
         (releases::section(key, history.as_deref(), current))
         div class="split" id="settings" { (variables) (ingress::hosts(context, &jobs, &address)) }
