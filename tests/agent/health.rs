@@ -202,6 +202,10 @@ fn failing_routes_are_listed_with_their_causes_and_sent_until_they_recover() {
     assert!(agent.cli_ok(&["job", "status", "shop"]).contains(causes[0]));
     let (_, page) = agent.try_request("GET", "/ui/", "").expect("the overview");
     assert!(page.contains("fails requests to shop.test") && page.contains("3 failing"), "{page}");
+    for (path, text) in [("/ui/jobs", "failing requests"), ("/ui/jobs/shop@default", "fails requests to shop.test")] {
+        let (_, page) = agent.try_request("GET", path, "").expect("a page");
+        assert!(page.contains(text), "{page}");
+    }
     agent.wait("the end of the alert", || {
         serves(http, HOST, "one") && webhook.alerts("/ops").iter().any(|alert| alert["Status"] == "resolved")
     });
@@ -286,6 +290,41 @@ fn a_crashing_database_is_a_likelier_cause_than_a_killed_process() {
         let status = agent.cli_ok(&["status"]);
         let places = ["shop/db: ", "Job shop lost a process", "likely cause: db: "].map(|text| status.find(text));
         places[0].is_some() && places.is_sorted()
+    });
+}
+
+#[test]
+fn a_project_whose_site_answers_nobody_is_not_up() {
+    if !can_run(&crate::compose_up::PROGRAMS) {
+        return;
+    }
+    let project = crate::compose_up::Project::new();
+    let mut web = json!({
+        "image": project.registry.push("box:1", &json!({})), "stop_signal": "SIGKILL",
+        "command": ["sh", "-c", "echo > /tmp/index.html; exec httpd -f -p 80 -h /tmp"],
+        "healthcheck": {"test": "exit 0", "interval": "200ms"},
+        "x-pannier": {"hosts": [HOST], "port": 81, "ingress": {"tls": "off"}},
+    });
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+    let started = String::from_utf8_lossy(&project.run(&["up", "-d"]).stdout).into_owned();
+    assert!(started.contains("Project \"shop\" has started."), "{started}");
+    let waited = project.run(&["up", "--wait"]);
+    assert!(!waited.status.success(), "{waited:?}");
+    assert!(String::from_utf8_lossy(&waited.stderr).contains("port 81 refuses connections"), "{waited:?}");
+    let repeated = project.fails(&["up", "--wait"]);
+    assert!(repeated.contains("port 81 refuses connections"), "{repeated}");
+
+    web["x-pannier"]["port"] = json!(80);
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+    let repaired = project.ok(&["up", "--wait"]);
+    assert!(repaired.contains("Project \"shop\" is up."), "{repaired}");
+
+    // The server answers this method with 501.
+    let agent = &project.agent;
+    let page = |path: &str| agent.try_request("GET", path, "").expect("a page").1;
+    agent.wait("the failing requests on the pages", || {
+        let _ = request(port(agent, "http"), "PUT", HOST, "/");
+        page("/ui/projects/shop@default").contains("fails requests to shop.test") && page("/ui/projects").contains("failing requests")
     });
 }
 

@@ -15,6 +15,7 @@ mod compose_binds;
 mod compose_data;
 mod compose_defaults;
 mod compose_down;
+mod compose_errors;
 mod compose_files;
 mod compose_flags;
 mod compose_images;

@@ -31,7 +31,7 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     let agent = TestAgent::start_with(&["-config", settings.to_str().unwrap()]);
     let (image, target) = (registry.push("app:1", &json!({})), backups.path().join("repository"));
     let file = format!(
-        "services:\n  web:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    environment:\n      PASSWORD: ${{KEY:?}}\n    \
+        "services:\n  web:\n    image: {image}\n    command: httpd -f -p 80\n    stop_signal: SIGKILL\n    environment:\n      PASSWORD: ${{KEY:?}}\n    \
          healthcheck: {{test: [CMD, sh, -c, 'test \"$$PASSWORD\" != bad'], interval: 200ms, retries: 2}}\n    \
          x-pannier: {{hosts: [shop.test], port: 80}}\n  \
          db:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    restart: always\n    volumes: ['data:/data']\n\

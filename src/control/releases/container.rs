@@ -82,6 +82,8 @@ pub enum Route {
     Unchecked,
     /// With the reason.
     Broken(Text),
+    /// The same port was closed before the release, so going back would not open it.
+    StillBroken(Text),
 }
 
 impl Container {

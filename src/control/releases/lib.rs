@@ -28,7 +28,7 @@ pub use deployed::{Deployed, DeployedJob, Rollout, StoredVariable, Unplaced};
 pub use plan::{
     Draft, Neighbour, Note, Plan, PortMove, Refusal, draft, has_copy_of_value, item_with_value, rollback_refusal, writable_binds,
 };
-pub use step::{Step, cancel, give_up, is_cancelled_at_sites, needs_steps, rollback_misses_sites, step, wait_for_sites};
+pub use step::{Step, cancel, give_up, has_broken_route, is_cancelled_at_sites, needs_steps, rollback_misses_sites, step, wait_for_sites};
 pub use submission::{Change, Files, Recreation, RollbackTarget, Submission, SubmittedJob};
 pub use survey::{Absence, ServiceProgress, survey};
 pub use turn::RunningStep;

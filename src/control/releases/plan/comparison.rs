@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::steps::skipped_steps;
 use super::{Draft, Note};
 use crate::deployed::with_dependencies;
-use crate::{Change, Container, DeployedJob, JobAction, Reversion, SubmittedJob, Writes, edit, is_cancelled_at_sites};
+use crate::{Change, Container, DeployedJob, JobAction, Reversion, Route, SubmittedJob, Writes, edit, is_cancelled_at_sites};
 use pannier_model::in_place::runs_alike;
 use pannier_model::project_release::{Definition, Role, ServiceChange};
 use pannier_model::volume::AccessMode;
@@ -185,9 +185,10 @@ impl Draft<'_> {
         let unfinished = self.deployed.latest().filter(|latest| latest.rollback.is_none() && crate::needs_steps(latest));
         // A container that cannot start would keep the release from observing the changed services.
         let is_unhealthy = |own: &Container| own.is_live && own.started_at.is_some() && !own.is_healthy && !own.is_stopped();
+        let is_unreachable = |own: &Container| own.is_live && own.route != Route::Works;
         is_included
             && unfinished.is_some_and(|latest| latest.roles.get(service) >= Some(&Role::Repaired))
-            && self.deployed.containers(service).any(is_unhealthy)
+            && self.deployed.containers(service).any(|own| is_unhealthy(own) || is_unreachable(own))
     }
 
     /// Notes the stopped containers of the started services, and of those for which a changed service would wait in vain.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::sparing::{needs_stop_first, reversion};
-use super::{in_phase, leave};
+use super::{in_phase, is_broken_route, leave};
 use crate::data_moves::have_outdated_data;
 use crate::{Container, Deployed, DeployedJob, JobAction, Reversion, ServiceProgress, Writes, survey};
 use pannier_model::actor::ActorKind;
@@ -18,6 +18,8 @@ const FIRST_RETRY: Duration = Duration::from_secs(30);
 
 pub(super) fn fail(deployed: &Deployed, release: &ProjectRelease, failure: ReleaseFailure, now: Timestamp) -> Writes {
     let may_stop = match release.policy.new_project {
+        // A closed port may belong to a slow first start, which a stop would interrupt each time.
+        _ if is_broken_route(&failure) => false,
         NewProject::KeepsTrying => failure == ReleaseFailure::Cancelled,
         NewProject::StopsUnlessStarted => release.started_at.is_none() || failure == ReleaseFailure::Cancelled,
         NewProject::StopsUnlessHealthy => true,

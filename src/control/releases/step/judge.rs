@@ -78,8 +78,9 @@ impl<'a> Judge<'a> {
         }
         let mut unrepaired = if self.release.rollback.is_none() { self.stopped_after_crash().map(ReleaseFailure::Service) } else { None };
         for service in self.with_role(Role::Unchanged).filter(|service| !self.is_done(service)) {
+            let was_broken = self.role(service) == Some(Role::Repaired) || self.lacks_only_old_route(service);
             match self.lasting_failure(service).or_else(|| self.overdue(service)) {
-                Some(failure) if self.role(service) == Some(Role::Repaired) => unrepaired = Some(ReleaseFailure::Service(failure)),
+                Some(failure) if was_broken => unrepaired = Some(ReleaseFailure::Service(failure)),
                 _ => return Outcome::Open,
             }
         }
@@ -146,6 +147,14 @@ impl<'a> Judge<'a> {
         }
     }
 
+    /// Whether all is well with a service, except for a route that was broken before the release.
+    fn lacks_only_old_route(&self, service: &ServiceProgress<'_>) -> bool {
+        let routes = || service.containers.iter().filter(|container| container.is_running()).map(|container| self.route(container));
+        service.is_healthy()
+            && routes().any(|route| matches!(route, Route::StillBroken(_)))
+            && routes().all(|route| matches!(route, Route::StillBroken(_) | Route::Works))
+    }
+
     /// When a running container has shown all that it can show.
     fn ready_at(&self, container: &Container) -> Timestamp {
         if container.state != ContainerState::Running(Check::None) {
@@ -159,9 +168,9 @@ impl<'a> Judge<'a> {
         container.last_start + observation
     }
 
-    /// A route only counts while the release can go back to one that may have worked.
+    /// A rollback is not judged by its routes, because nothing better is left to try.
     fn route<'c>(&self, container: &'c Container) -> &'c Route {
-        if self.release.base.jobs.is_empty() || self.release.rollback.is_some() { &Route::Works } else { &container.route }
+        if self.release.rollback.is_some() { &Route::Works } else { &container.route }
     }
 
     fn failure(&self) -> Option<ReleaseFailure> {
@@ -190,7 +199,7 @@ impl<'a> Judge<'a> {
     }
 
     fn failure_in_role(&self, service: &ServiceProgress<'_>) -> Option<ServiceFailure> {
-        if self.is_done(service) {
+        if self.is_done(service) || self.lacks_only_old_route(service) {
             return None;
         }
         // A service may crash until the others run.
@@ -249,7 +258,12 @@ impl<'a> Judge<'a> {
 
     fn broken_route(&self, service: &ServiceProgress<'_>) -> Option<ServiceFailure> {
         service.containers.iter().find_map(|container| {
-            let Route::Broken(reason) = self.route(container) else { return None };
+            let reason = match self.route(container) {
+                Route::Broken(reason) => reason,
+                // The other services do not wait for this route, so it must not fail their start.
+                Route::StillBroken(reason) if self.has_started() && self.lacks_only_old_route(service) => reason,
+                _ => return None,
+            };
             let patience = match container.state {
                 ContainerState::Running(Check::Passing) => ROUTE_PATIENCE,
                 ContainerState::Running(Check::None) => UNCHECKED_START_PATIENCE,

@@ -20,7 +20,7 @@ pub use self::sites::{is_cancelled_at_sites, rollback_misses_sites, wait_for_sit
 pub(crate) use self::sparing::runs_since;
 use crate::{Container, Deployed, JobAction, Writes};
 use pannier_model::actor::ActorKind;
-use pannier_model::project_release::{ProjectRelease, ReleaseFailure, ReleasePhase, Role};
+use pannier_model::project_release::{Fault, ProjectRelease, ReleaseFailure, ReleasePhase, Role};
 use pannier_model::{AllocId, DeploymentStatus, Text};
 use pannier_util::clock::Timestamp;
 
@@ -38,6 +38,15 @@ pub struct Step {
 pub fn needs_steps(release: &ProjectRelease) -> bool {
     let has_failed_rollback = release.rollback.as_ref().is_some_and(|rollback| rollback.failure.is_some());
     release.phase.is_open() || release.phase == ReleasePhase::Failed || has_failed_rollback
+}
+
+/// Whether the release has failed because a container does not listen at the port of its route.
+pub fn has_broken_route(release: &ProjectRelease) -> bool {
+    release.failure.as_ref().is_some_and(is_broken_route)
+}
+
+fn is_broken_route(failure: &ReleaseFailure) -> bool {
+    matches!(failure, ReleaseFailure::Service(failed) if matches!(failed.fault, Fault::BrokenRoute(_)))
 }
 
 pub fn step(deployed: &Deployed, now: Timestamp) -> Step {

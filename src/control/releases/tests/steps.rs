@@ -128,6 +128,34 @@ fn a_broken_route_fails_a_healthy_service() {
 }
 
 #[test]
+fn a_first_release_with_a_broken_route_fails_until_the_route_works() {
+    let mut world = World::empty();
+    let mut submission = crate::Submission::new(up(files(&["web:1"])));
+    submission.policy.new_project = pannier_model::project_release::NewProject::StopsUnlessHealthy;
+    world.apply(world.try_plan(&submission).unwrap().writes);
+    set_check(&mut world, "web", Check::Passing);
+    world.container("web").route = Route::Broken("connection refused".into());
+    assert_eq!(world.phase_after(14), Observing);
+    assert_eq!(world.phase_after(1), Failed);
+    assert_eq!(world.images(), ["web:1"]);
+
+    world.submit(up(files(&["db:1", "web:1"])));
+    assert_eq!(world.phase_after(15), Failed, "another change repairs nothing");
+    world.container("web").route = Route::Works;
+    assert_eq!(world.phase_after(1), Succeeded);
+}
+
+#[test]
+fn a_route_that_was_broken_before_fails_the_release_without_a_rollback() {
+    let mut world = observing(&["web:1"], &["web:2"]);
+    set_check(&mut world, "web", Check::Passing);
+    world.container("web").route = Route::StillBroken("connection refused".into());
+    assert_eq!(world.phase_after(14), Observing);
+    assert_eq!(world.phase_after(1), Failed);
+    assert_eq!(world.images(), ["web:2"]);
+}
+
+#[test]
 fn a_rollback_that_fails_ends_and_notices_a_recovery() {
     let mut world = observing(&["web:1"], &["web:2"]);
     world.apply(crate::cancel(&world.deployed, world.now));

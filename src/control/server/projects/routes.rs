@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use crate::Server;
 use crate::controller::{Controller, OnError, RoundError, changed};
-use pannier_model::project_release::{Fault, ProjectRelease, ReleaseFailure, ReleasePhase, Role, ServiceFailure};
+use pannier_model::project_release::{ProjectRelease, ReleasePhase, Role};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, JobKey, Text};
-use pannier_releases::Route;
+use pannier_releases::{Route, has_broken_route};
 use pannier_state::{State, Table};
 use pannier_util::sync::lock;
 
@@ -71,12 +71,12 @@ impl RouteProbes {
         }
         let closed = release.and_then(|release| lock(&self.closed_before).get(&release.project)?.get(&allocation.group).cloned());
         match lock(&self.results).get(&subject(allocation)).map(Option::as_deref) {
-            Some(refused) if refused == closed.as_deref() => Route::Works,
             None => Route::Unchecked,
             Some(None | Some([])) => Route::Works,
-            Some(Some([port, ..])) => {
+            Some(Some(refused @ [port, ..])) => {
                 let advice = "check `port` in `x-pannier`, and listen on 0.0.0.0 instead of 127.0.0.1";
-                Route::Broken(format!("port {port} refuses connections; {advice}").into())
+                let reason = format!("port {port} refuses connections; {advice}").into();
+                if closed.as_deref() == Some(refused) { Route::StillBroken(reason) } else { Route::Broken(reason) }
             }
         }
     }
@@ -173,9 +173,8 @@ fn probed_releases(state: &State) -> Vec<&Arc<ProjectRelease>> {
 }
 
 fn needs_probes(release: &ProjectRelease) -> bool {
-    let has_broken_route = matches!(release.failure, Some(ReleaseFailure::Service(ServiceFailure { fault: Fault::BrokenRoute(_), .. })));
-    let is_judged = release.phase.is_open() || (release.phase == ReleasePhase::Failed && has_broken_route);
-    is_judged && release.rollback.is_none() && !release.base.jobs.is_empty()
+    let is_judged = release.phase.is_open() || (release.phase == ReleasePhase::Failed && has_broken_route(release));
+    is_judged && release.rollback.is_none()
 }
 
 fn is_probed(state: &State, release: &ProjectRelease, allocation: &Allocation) -> bool {

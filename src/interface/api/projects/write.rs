@@ -55,7 +55,9 @@ pub async fn submit(call: Call) -> HandlerResult {
     let deadline = if is_dry_run { None } else { deadline };
     // Sending the files of a failed release again is no success.
     let is_unfinished = |latest: &Arc<ProjectRelease>| {
-        latest.phase.is_open() || (deadline.is_some() && !plan.files.is_empty() && latest.phase == ReleasePhase::Failed)
+        // A caller that waits by itself sees the state of the containers, but not that of their routes.
+        let is_told = deadline.is_some() || pannier_releases::has_broken_route(latest);
+        latest.phase.is_open() || (is_told && !plan.files.is_empty() && latest.phase == ReleasePhase::Failed)
     };
     let release = created.clone().or_else(|| call.api.server.store().load().latest_release(&key).cloned().filter(is_unfinished));
     let store = call.api.server.store();

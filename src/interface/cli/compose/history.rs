@@ -156,7 +156,7 @@ fn render_list(project: &ProjectStatus, releases: &[ProjectRelease], style: Styl
         let changes: Vec<String> = release.changes.iter().map(|change| format!("{} {}", change.service, change.action)).collect();
         table.row([
             format!("{}{}", release.number, if is_current { " (current)" } else { "" }).into(),
-            Cell::status(&release.status),
+            Cell::status(release.shown_status()),
             time::ago(release.submit_time, now).into(),
             author(release).into(),
             format!("{:.8}{}", release.commit, if release.commit.ends_with(DIRTY) { DIRTY } else { "" }).into(),
@@ -170,7 +170,7 @@ fn render_list(project: &ProjectStatus, releases: &[ProjectRelease], style: Styl
 fn render_release(release: &ProjectRelease, style: Style) -> String {
     let mut facts = Pairs::default();
     facts.add("Release", release.number.to_string());
-    facts.add("Status", Cell::status(&release.status));
+    facts.add("Status", Cell::status(release.shown_status()));
     facts.add("Cause", &release.description);
     facts.add("Submitted", time::at(release.submit_time));
     facts.add_some("Author", &author(release));

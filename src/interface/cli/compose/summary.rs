@@ -71,21 +71,19 @@ pub async fn print_notes(
     before: &[AllocationListStub],
     now: &[AllocationListStub],
 ) -> anyhow::Result<()> {
+    let [_, global_job] = Project::job_ids(&project.name);
+    let (of_global, of_others): (Vec<&Storage>, Vec<&Storage>) =
+        project.storage.iter().partition(|storage| project.service(&storage.service).is_some_and(|service| service.job == global_job));
+    let substitutes = of_global.into_iter().filter(|storage| !matches!(storage.kind, StorageKind::Path(_)));
+    for line in substitutes.map(|storage| describe(storage, "each node")).collect::<BTreeSet<_>>() {
+        note(&printable(&line));
+    }
     let is_spread = |row: &&AllocationListStub| project.service(&row.task_group).is_some_and(|service| service.is_spread);
     let Some(node) = now.iter().filter(|row| row.job_id == project.name).min_by_key(is_spread).map(|row| &row.node_name) else {
         return Ok(());
     };
-    let mut lines: Vec<String> = Vec::new();
-    for Storage { source, kind, .. } in project.storage.iter().filter(|storage| now.iter().any(|row| row.task_group == storage.service)) {
-        lines.push(match kind {
-            StorageKind::Path(path) => format!("{source} is {} on {node}.", path.display()),
-            StorageKind::Volume { name, is_filled: true } => {
-                format!("{source} is the volume {name} on {node}; `up` sends local changes to it.")
-            }
-            StorageKind::Volume { name, .. } => format!("{source} is the volume {name} on {node}."),
-            StorageKind::Copy => format!("{source} is a copy; `up` sends local changes."),
-        });
-    }
+    let mounted = of_others.into_iter().filter(|storage| now.iter().any(|row| row.task_group == storage.service));
+    let mut lines: Vec<String> = mounted.map(|storage| describe(storage, node)).collect();
     lines.extend(
         project.volumes.iter().filter(|volume| volume.bind.is_none()).map(|volume| format!("The volume {} is on {node}.", volume.name)),
     );
@@ -106,6 +104,18 @@ pub async fn print_notes(
     let mut seen = BTreeSet::new();
     lines.iter().filter(|line| seen.insert(*line)).for_each(|line| note(&printable(line)));
     Ok(())
+}
+
+/// Says what a bind has become.
+fn describe(Storage { source, kind, .. }: &Storage, node: &str) -> String {
+    match kind {
+        StorageKind::Path(path) => format!("{source} is {} on {node}.", path.display()),
+        StorageKind::Volume { name, is_filled: true } => {
+            format!("{source} is the volume {name} on {node}; `up` sends local changes to it.")
+        }
+        StorageKind::Volume { name, .. } => format!("{source} is the volume {name} on {node}."),
+        StorageKind::Copy => format!("{source} is a copy; `up` sends local changes."),
+    }
 }
 
 /// What the node of a container has warned of.
@@ -129,14 +139,16 @@ pub(super) fn address_table(containers: &[ps::Container]) -> Table {
     table
 }
 
+/// `is_proved`: no release of the project is still being judged, or has failed.
 pub async fn print_addresses(
     session: &Session,
     project: &Project,
     deployed: &DeployedProject,
     containers: &[ps::Container],
+    is_proved: bool,
 ) -> anyhow::Result<()> {
     let table = address_table(containers);
-    print(&format!("Project {:?} is up.", project.name))?;
+    print(&format!("Project {:?} {}.", project.name, if is_proved { "is up" } else { "has started" }))?;
     if !table.is_empty() {
         print(&format!("\n{}", table.render(session.style)))?;
     }

@@ -146,6 +146,8 @@ pub struct Updated {
     observed: Option<Release>,
     /// Some sites get the release later.
     is_waiting: bool,
+    /// The cluster has seen the services work.
+    is_proved: bool,
 }
 
 impl<'a> Update<'a> {
@@ -176,13 +178,14 @@ impl<'a> Update<'a> {
         let runs = |service: &String| active.iter().any(|row| row.task_group == *service) || before.is_step(service);
         let is_unchanged = release.response.release.is_none() && !release.response.created && goal.services.keys().all(runs);
         let is_waiting = release.is_waiting();
+        let is_proved = release.is_proved();
         let observed = (is_update && release.is_observed()).then_some(release);
         let finish = async {
             target::record(client, &project, self.options.target.directory.is_some()).await?;
             let deployed = if is_unchanged { before } else { DeployedProject::find(client, &project.name).await? };
             let now = if is_unchanged { containers.clone() } else { deployed.existing(client, &[]).await? };
             summary::print_notes(client, &project, &containers, &now).await?;
-            anyhow::Ok(Updated { deployed, containers: now, earlier: containers, observed, is_waiting })
+            anyhow::Ok(Updated { deployed, containers: now, earlier: containers, observed, is_waiting, is_proved })
         };
         interrupts.until_first(Box::pin(finish)).await.transpose()
     }
@@ -291,7 +294,8 @@ impl UpArgs {
         if interrupts.until_first(building).await.transpose()?.is_none() {
             return Ok(Exit::Interrupted);
         }
-        let Some(Updated { deployed, containers: rows, earlier, observed, is_waiting }) = Box::pin(update.apply(&mut interrupts)).await?
+        let Some(Updated { deployed, containers: rows, earlier, observed, is_waiting, is_proved }) =
+            Box::pin(update.apply(&mut interrupts)).await?
         else {
             return Ok(Exit::Interrupted);
         };
@@ -308,7 +312,7 @@ impl UpArgs {
                 print_json(&ps::containers(&session.client, &deployed, &[]).await?)?;
             } else if !is_waiting && !self.no_start && !docker_name::is_active() {
                 let containers = ps::containers_without_health(&session.client, &deployed, rows).await?;
-                summary::print_addresses(&session, &update.outline, &deployed, &containers).await?;
+                summary::print_addresses(&session, &update.outline, &deployed, &containers, is_proved).await?;
             }
             if is_detached {
                 if observed.is_some() && !self.no_start {

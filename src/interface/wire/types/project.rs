@@ -227,6 +227,15 @@ pub struct ProjectRelease {
     pub modify_time: i64,
 }
 
+impl ProjectRelease {
+    /// The status that users see. A release counts as rolled back only if the previous version runs again.
+    pub fn shown_status(&self) -> &ReleaseStatus {
+        static FAILED: ReleaseStatus = ReleaseStatus::Failed;
+        let is_restored = self.rollback.as_ref().is_some_and(|rollback| rollback.failure.is_none() && !rollback.stopped);
+        if self.status == ReleaseStatus::RolledBack && !is_restored { &FAILED } else { &self.status }
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

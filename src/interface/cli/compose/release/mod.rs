@@ -75,6 +75,11 @@ impl Release {
         self.record().is_some_and(|release| release.waiting)
     }
 
+    /// Whether it has succeeded, or was not needed.
+    pub fn is_proved(&self) -> bool {
+        self.record().is_none_or(|release| release.status == ReleaseStatus::Succeeded)
+    }
+
     /// Whether the leader may still undo it.
     pub fn is_observed(&self) -> bool {
         self.may_cancel && self.local.is_none() && self.record().is_some_and(|release| release.status == ReleaseStatus::Observing)

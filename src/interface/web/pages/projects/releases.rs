@@ -25,15 +25,14 @@ pub fn link(key: &JobKey, number: u64) -> Markup {
 }
 
 fn severity_and_word(release: &ProjectRelease) -> (Severity, &str) {
-    let is_restored = release.rollback.as_ref().is_some_and(|rollback| rollback.failure.is_none() && !rollback.stopped);
-    match &release.status {
+    match release.shown_status() {
         ReleaseStatus::RollingOut if release.waiting => (Severity::Busy, "waiting"),
         ReleaseStatus::RollingOut => (Severity::Busy, "rolling out"),
         ReleaseStatus::Observing => (Severity::Busy, "being observed"),
         ReleaseStatus::GoingBack => (Severity::Bad, "rolling back"),
         ReleaseStatus::Succeeded => (Severity::Good, "succeeded"),
-        ReleaseStatus::RolledBack if is_restored => (Severity::Attention, "rolled back"),
-        ReleaseStatus::RolledBack | ReleaseStatus::Failed => (Severity::Bad, "failed"),
+        ReleaseStatus::RolledBack => (Severity::Attention, "rolled back"),
+        ReleaseStatus::Failed => (Severity::Bad, "failed"),
         other => (Severity::Over, other.as_str()),
     }
 }
