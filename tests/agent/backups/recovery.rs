@@ -136,6 +136,23 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
 }
 
 #[test]
+fn the_backups_in_a_bucket_are_listed_from_this_machine() {
+    let Some(site) = super::Site::start() else { return };
+    if !pannier_kit::containers::can_run(&["rclone"]) {
+        return;
+    }
+    let bucket = Bucket::start();
+    let password = format!("password={}", super::PASSWORD);
+    site.agent.cli_ok(&["var", "put", "-force", "backup", &password, "access_key_id=key", "secret_access_key=masked-secret"]);
+    site.agent.run_job(&job(&super::block(&bucket.url, ""), "exec sleep 600"));
+    site.agent.wait_count("shop", "running", 1);
+    fs::write(data(&site.agent, "db").join("row"), "row").unwrap();
+    site.agent.cli_ok(&["volume", "backup", "db"]);
+    let listed = site.agent.cli_ok(&["volume", "backups", "-from", &bucket.url, "-t", "{{len .}}", "db"]);
+    assert_eq!(listed.trim(), "1");
+}
+
+#[test]
 fn a_volume_that_is_newer_than_the_recovered_state_waits_for_its_restore() {
     let Some(site) = super::Site::start() else { return };
     let directory = site.target.path().to_owned();

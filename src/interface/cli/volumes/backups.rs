@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{AtSite, local_snapshots};
@@ -17,7 +18,6 @@ use pannier_jobspec::json::types::ApiBackup;
 use pannier_model::backup_policy::BackupSecrets;
 use pannier_model::backup_repository::{PasswordScope, named_repository};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerTask};
-use pannier_util::blocking;
 use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::backup::Backup;
 
@@ -171,7 +171,8 @@ impl BackupsArgs {
 async fn note_namesakes(access: RepositoryAccess, session: &Session) {
     let target = access.target.text().clone();
     let namespace = namespace_flag(session.client.namespace().unwrap_or("default"));
-    let listed = timeout(SEARCH_TIMEOUT, blocking::run(move || pannier_backup::namesakes(&access))).await;
+    // A bucket's store runs a runtime of its own, so it needs another thread than the command's.
+    let listed = timeout(SEARCH_TIMEOUT, spawn_blocking(move || pannier_backup::namesakes(&access))).await;
     let Ok(Ok(Ok(others))) = listed else { return };
     for other in others.iter().take(NAMED_REPOSITORIES) {
         let command = format!("pannier volume backups{namespace} -from {} {}", quoted(&target), repository::arguments_for(&target, other));
