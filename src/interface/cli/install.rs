@@ -139,6 +139,9 @@ pub struct UninstallArgs {
     /// Show what would be done, without changing anything
     #[arg(long)]
     dry_run: bool,
+    /// Only stop the tasks and the agent; the scripts of the packages use this
+    #[arg(long, hide = true, conflicts_with_all = ["purge", "dry_run", "bin_dir", "root"])]
+    stop_only: bool,
     #[command(flatten)]
     location: Location,
 }
@@ -223,6 +226,10 @@ pub fn read_token(argument: &str) -> anyhow::Result<String> {
 
 impl UninstallArgs {
     pub async fn run(self) -> Outcome {
+        if self.stop_only {
+            pannier_installer::stop_before_removal().await?;
+            return Ok(Exit::Ok);
+        }
         let bin_dir = self.location.bin_dir.map(std::path::absolute).transpose().context("-bin-dir")?;
         let options = UninstallOptions { bin_dir, root: self.location.root, dry_run: self.dry_run, purge: self.purge };
         print(&pannier_installer::uninstall(&options).await?)?;

@@ -54,6 +54,8 @@ pub enum InstallError {
          machine:\n{reason}"
     )]
     TasksLeft { reason: String },
+    #[error("nothing was removed: the agent has stopped, but its tasks still run. Its log says why. Try again, or restart the machine")]
+    TasksNotStopped,
     #[error(
         "the agent runs, but it is not ready after {seconds} seconds; it goes on trying{state}\nIts last lines:\n{log}\nIf it waits for a server: is \
          the address right, and can its port 4647 be reached from here? `pannier uninstall` removes everything again."

@@ -41,6 +41,8 @@ use transaction::Transaction;
 /// How long `uninstall` waits for an agent that it starts to stop the tasks. The agent may never be ready, because its servers may be gone.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(30);
 
+const STOP_ATTEMPTS: u32 = 3;
+
 /// The options of [`install`].
 #[derive(Debug)]
 pub struct InstallOptions {
@@ -212,24 +214,13 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
         let data = if options.purge { plan::purge(&root, &data_dir, &volumes) } else { Vec::new() };
         steps.into_iter().chain(data).filter(|step| !root.is_applied(step)).collect::<Vec<_>>()
     };
-    let status = if machine.is_running { Status::query(machine.manager)? } else { Status::Inactive };
-    // Tasks outlive a stopped agent, and only the agent can stop them in order.
-    let needs_start = machine.is_running && machine.has_service && status != Status::Active && machine::has_tasks(&data_dir);
-    let stops = needs_start || status != Status::Inactive;
+    let stops = needs_stop(&machine)?;
     if options.dry_run {
         let stop = stops.then(|| "stop all tasks and the agent".to_owned());
         return Ok(listing(stop.into_iter().chain(remaining().iter().map(ToString::to_string))));
     }
-    if needs_start {
-        let agent = Agent { program: machine.installed_program(), data_dir: data_dir.clone() };
-        match service::start(machine.manager, &agent, ADOPTION_TIMEOUT).await {
-            Ok(()) | Err(InstallError::NotReady { .. }) => {}
-            Err(InstallError::Refused { reason }) => return Err(InstallError::TasksLeft { reason }),
-            Err(error) => return Err(error),
-        }
-    }
     if stops {
-        service::stop_with_tasks(machine.manager)?;
+        stop_tasks_and_agent(&machine).await?;
     }
     #[cfg(target_os = "linux")]
     if options.purge && !machine::has_processes(&root.path(&data_dir)) {
@@ -252,6 +243,40 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
         (_, false) => "Removed.".to_owned(),
         (_, true) => format!("Removed. The data is still in {}; `-purge` removes it, too, except for volumes.", data_dir.display()),
     })
+}
+
+/// Stops the tasks and the agent of a package, before the package manager removes its files.
+pub async fn stop_before_removal() -> Result<(), InstallError> {
+    let machine = Machine::detect(&Root::new(Path::new("/")), None)?;
+    if needs_stop(&machine)? { stop_tasks_and_agent(&machine).await } else { Ok(()) }
+}
+
+/// Whether the agent runs, or has left tasks.
+fn needs_stop(machine: &Machine) -> Result<bool, InstallError> {
+    if !machine.is_running {
+        return Ok(false);
+    }
+    Ok(Status::query(machine.manager)? != Status::Inactive || (machine.has_service && machine::has_tasks(&machine.config.data_dir())))
+}
+
+/// Only a running agent can stop its tasks in order. One that is just starting misses the signal for that, so the processes that are left
+/// decide whether it is started and stopped again.
+async fn stop_tasks_and_agent(machine: &Machine) -> Result<(), InstallError> {
+    let agent = Agent { program: machine.installed_program(), data_dir: machine.config.data_dir() };
+    for _ in 0..STOP_ATTEMPTS {
+        if machine.has_service && Status::query(machine.manager)? != Status::Active && machine::has_tasks(&agent.data_dir) {
+            match service::start(machine.manager, &agent, ADOPTION_TIMEOUT).await {
+                Ok(()) | Err(InstallError::NotReady { .. }) => {}
+                Err(InstallError::Refused { reason }) => return Err(InstallError::TasksLeft { reason }),
+                Err(error) => return Err(error),
+            }
+        }
+        service::stop_with_tasks(machine.manager)?;
+        if !machine::has_processes(&agent.data_dir) {
+            return Ok(());
+        }
+    }
+    Err(InstallError::TasksNotStopped)
 }
 
 fn listing(steps: impl Iterator<Item = String>) -> String {
