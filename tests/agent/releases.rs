@@ -16,6 +16,7 @@ const LEVEL_3: &str = "ceebfdb";
 const LEVEL_8: &str = "f8e9e29";
 const LEVEL_16: &str = "f4edb4c8";
 const LEVEL_17: &str = "218ef15d";
+const LEVEL_18: &str = "a399c69a";
 
 /// The released volumes have their paths below this directory.
 const HOME: &str = "/tmp/rel";
@@ -41,6 +42,8 @@ const LEVEL_8_RESPONSES: [(&str, &str); 4] =
     [("policies", "/v1/acl/policies"), ("roles", "/v1/acl/roles"), ("quotas", "/v1/quotas"), ("volumes", "/v1/volumes?type=host")];
 
 const LEVEL_17_RESPONSES: [(&str, &str); 3] = [("releases", RELEASES), ("batches", "/v1/batches"), ("runs", "/v1/runs")];
+
+const SWEEP: &str = "/v1/batch/batch-b079975c086b3b00";
 
 const RELEASES: &str = "/v1/project/site/releases";
 
@@ -201,6 +204,23 @@ fn data_of_level_17_opens_completely() {
     assert_data_with_volumes_opens(LEVEL_17, &LEVEL_17_RESPONSES);
 }
 
+#[test]
+fn data_of_level_18_opens_completely() {
+    assert_data_with_volumes_opens(LEVEL_18, &[LEVEL_17_RESPONSES.as_slice(), &[("sweep", SWEEP)]].concat());
+}
+
+#[test]
+fn a_batch_of_level_18_keeps_its_results() {
+    if !can_run(&["ip"]) {
+        return;
+    }
+    enter_own_network();
+    let mut agent = Release::at(LEVEL_18).unpack(&format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
+    agent.launch();
+    let results = agent.cli_ok(&["batch", "results", "-token", &agent.token, SWEEP.rsplit('/').next().expect("an id")]);
+    assert_eq!(results.split_whitespace().collect::<Vec<_>>(), ["4", "9"]);
+}
+
 fn assert_data_with_volumes_opens(commit: &str, further_responses: &[(&str, &str)]) {
     if !can_run(&["ip"]) {
         return;
@@ -247,6 +267,22 @@ fn a_project_of_level_16_keeps_its_volume_its_schedule_and_its_backup() {
 fn a_project_of_level_17_keeps_its_volume_its_schedule_its_backup_and_its_history() {
     let Some(agent) = assert_scheduled_project_is_kept(LEVEL_17) else { return };
     Release::at(LEVEL_17).assert_responses(&agent, &[("releases", RELEASES)]);
+}
+
+#[test]
+fn a_project_of_level_18_also_keeps_its_site_and_its_local_snapshot() {
+    let Some(agent) = assert_scheduled_project_is_kept(LEVEL_18) else { return };
+    let release = Release::at(LEVEL_18);
+    release.assert_responses(&agent, &[("releases", RELEASES)]);
+    let (recorded, sites) = (release.response("sites"), agent.get("/v1/sites"));
+    for pointer in ["/0/Name", "/0/Boxes/0/NodeID"] {
+        assert_eq!(sites.pointer(pointer), recorded.pointer(pointer), "{sites}");
+    }
+
+    let row = || agent.task_pids().iter().map(|pid| PathBuf::from(format!("/proc/{pid}/root/data/row"))).find(|path| path.exists());
+    fs::write(row().expect("the file"), "damaged").expect("written");
+    agent.cli_ok(&["volume", "restore", "-token", &agent.token, "-yes", "-local", "site_data"]);
+    agent.wait("the restored row", || row().is_some_and(|path| fs::read_to_string(path).is_ok_and(|text| text == "site_data")));
 }
 
 /// Returns `None` if this machine cannot run the project, which is reported.
