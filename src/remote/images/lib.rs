@@ -15,6 +15,7 @@
 //! | [`unpack`] | the child process that unpacks a layer |
 
 mod archive;
+mod archive_listing;
 mod blobs;
 mod config;
 mod error;

@@ -106,12 +106,10 @@ fn check_media_types(config: &Descriptor, layers: &[Descriptor]) -> Result<(), C
     }
 }
 
-/// Selects the manifest for a machine from an index. Of equally good ones, the first is taken.
+/// Selects the manifest for a machine from an index.
 pub fn select<'a>(manifests: &'a [Descriptor], machine: &Machine) -> Result<&'a Descriptor, Cause> {
-    let images = || manifests.iter().filter(|descriptor| !descriptor.is_attachment());
-    let ranked = images().filter_map(|descriptor| Some((machine.rank(descriptor.platform.as_ref())?, descriptor)));
-    let best = ranked.min_by_key(|(rank, _)| *rank).map(|(_, descriptor)| descriptor);
-    best.ok_or_else(|| machine.rejection(images().filter_map(|descriptor| descriptor.platform.as_ref())))
+    let images: Vec<&Descriptor> = manifests.iter().filter(|descriptor| !descriptor.is_attachment()).collect();
+    machine.select(&images, |descriptor| descriptor.platform.as_ref()).copied()
 }
 
 #[cfg(test)]

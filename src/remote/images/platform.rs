@@ -118,6 +118,13 @@ impl Machine {
         }
     }
 
+    /// The best of the variants of an image. Of equally good ones, the first is taken.
+    pub fn select<'a, T>(&self, variants: &'a [T], platform: impl Fn(&'a T) -> Option<&'a Platform>) -> Result<&'a T, Cause> {
+        let ranked = variants.iter().filter_map(|variant| Some((self.rank(platform(variant))?, variant)));
+        let best = ranked.min_by_key(|(rank, _)| *rank).map(|(_, variant)| variant);
+        best.ok_or_else(|| self.rejection(variants.iter().filter_map(&platform)))
+    }
+
     /// Checks the platform in an image's configuration.
     pub fn check(&self, platform: &Platform) -> Result<(), Cause> {
         let runs = if platform.architecture == self.own.architecture {

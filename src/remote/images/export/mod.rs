@@ -9,19 +9,15 @@ use flate2::Compression;
 use flate2::read::GzEncoder;
 
 use self::files::{Files, Section};
-use crate::archive::{INDEX, MANIFEST, MAX_DOCUMENT, Saved, blob, names, parse_index};
+use crate::archive_listing::{self, ArchiveFiles, MAX_DOCUMENT, Variant};
 use crate::config;
 use crate::error::Cause;
-use crate::manifest::{Descriptor, Manifest};
 use crate::platform::Platform;
 use crate::unpack::compression::{GZIP, decompress};
 use pannier_download::digest::Digest;
 
 /// Higher levels take twice the time, and save a few percent.
 const LEVEL: u32 = 3;
-
-/// How many indexes may lead to an image.
-const MAX_INDEXES: usize = 4;
 
 /// An image for one platform.
 pub struct ExportedImage {
@@ -75,39 +71,16 @@ pub fn read_stream(stream: &mut dyn Read) -> Result<Vec<ExportedImage>, Cause> {
 
 fn images(files: &Files) -> Result<Vec<ExportedImage>, Cause> {
     let mut found = Vec::new();
-    if files.open(MANIFEST).is_some() {
-        let saved: Vec<Saved> = serde_json::from_slice(&read(files, MANIFEST)?)
-            .map_err(|error| Cause::Invalid(format!("its {MANIFEST} is invalid: {error}")))?;
-        for Saved { config, repo_tags, layers } in saved {
-            found.push(image(files, repo_tags.unwrap_or_default(), &config, &layers)?);
-        }
-    } else {
-        for entry in parse_index(read(files, INDEX).ok().as_deref())?.iter().filter(|entry| !entry.is_attachment()) {
-            follow(files, entry, &names(&entry.annotations), 0, &mut found)?;
+    for archived in archive_listing::images(files)? {
+        for variant in &archived.variants {
+            found.push(image(files, archived.names.clone(), variant)?);
         }
     }
-    if found.is_empty() { Err(Cause::Invalid("the archive has no image".to_owned())) } else { Ok(found) }
+    Ok(found)
 }
 
-/// Adds the images that an entry of an index leads to.
-fn follow(files: &Files, entry: &Descriptor, names: &[String], depth: usize, found: &mut Vec<ExportedImage>) -> Result<(), Cause> {
-    match Manifest::parse(&read(files, &blob(entry))?)? {
-        Manifest::Image { config, layers } => {
-            found.push(image(files, names.to_vec(), &blob(&config), &layers.iter().map(blob).collect::<Vec<_>>())?);
-        }
-        Manifest::Index(_) if depth == MAX_INDEXES => return Err(Cause::Invalid("its indexes are nested too deeply".to_owned())),
-        // An archive often has the whole index, but only the image for one platform.
-        Manifest::Index(entries) => {
-            for entry in entries.iter().filter(|entry| !entry.is_attachment() && files.open(&blob(entry)).is_some()) {
-                follow(files, entry, names, depth + 1, found)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-fn image(files: &Files, names: Vec<String>, config: &str, layers: &[String]) -> Result<ExportedImage, Cause> {
-    let document = read(files, config)?;
+fn image(files: &Files, names: Vec<String>, Variant { config, layers, .. }: &Variant) -> Result<ExportedImage, Cause> {
+    let document = files.read(config)?;
     let (_, digests) = config::parse(&document)?;
     if digests.len() != layers.len() {
         return Err(Cause::Invalid(format!("its configuration names {} layers, its manifest {}", digests.len(), layers.len())));
@@ -125,8 +98,14 @@ fn open(files: &Files, path: &str) -> Result<Section, Cause> {
     files.open(path).ok_or_else(|| Cause::Invalid(format!("the archive lacks {path:?}")))
 }
 
-fn read(files: &Files, path: &str) -> Result<Vec<u8>, Cause> {
-    let mut content = Vec::new();
-    open(files, path)?.take(MAX_DOCUMENT).read_to_end(&mut content).map_err(|error| Cause::Invalid(format!("{path}: {error}")))?;
-    Ok(content)
+impl ArchiveFiles for Files {
+    fn has(&self, path: &str) -> bool {
+        self.open(path).is_some()
+    }
+
+    fn read(&self, path: &str) -> Result<Vec<u8>, Cause> {
+        let mut content = Vec::new();
+        open(self, path)?.take(MAX_DOCUMENT).read_to_end(&mut content).map_err(|error| Cause::Invalid(format!("{path}: {error}")))?;
+        Ok(content)
+    }
 }
