@@ -9,6 +9,7 @@ mod audit;
 mod autoscaling;
 mod backups;
 mod bad_input;
+mod builders;
 mod certificates;
 mod clock;
 mod compose_binds;

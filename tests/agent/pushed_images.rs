@@ -31,20 +31,20 @@ fn skopeo(from: &Path, to: &str) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn command(agent: &TestAgent, arguments: &[&str]) -> Command {
+pub fn command(agent: &TestAgent, arguments: &[&str]) -> Command {
     let mut command = Command::new(program());
     command.args(arguments).env("NOMAD_ADDR", agent.address()).env("NOMAD_TOKEN", &agent.token).stdin(Stdio::null());
     command
 }
 
 #[track_caller]
-fn succeeded(output: &Output) -> String {
+pub fn succeeded(output: &Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[track_caller]
-fn assert_refused(output: &Output, reason: &str) {
+pub fn assert_refused(output: &Output, reason: &str) {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && errors.contains(reason), "{errors}");
 }

@@ -13,6 +13,7 @@ pub mod acme;
 mod agent;
 pub mod api_host;
 pub mod browser;
+pub mod builders;
 mod cgroups;
 pub mod client;
 pub mod cluster;

@@ -1,8 +1,8 @@
 //! `compose build`: builds the images of services with the user's builder, and pushes them.
 //!
-//! Jobs keep the image's name. The servers replace it with the digest of the last push.
+//! A release names the images that its own command has built by their ids. For other names, the servers take the last push.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -15,7 +15,7 @@ use super::pull::{IS_PUSHED, Pull, defaults_of, has_registry, with_steps};
 use super::{ProjectFlags, flags, temporary_job};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
-use crate::images::{Builder, checked_name, upload};
+use crate::images::{Builder, ImageId, checked_name, upload};
 use crate::output::note;
 use pannier_client::Client;
 use pannier_compose::{Defaults, Project, PullPolicy, Service};
@@ -110,11 +110,25 @@ pub struct TemporaryImage {
     pub pinned_name: String,
 }
 
+/// The images that a command has built and pushed. Another push may take their names before its release is submitted.
+#[derive(Clone, Default)]
+pub struct BuiltImages {
+    /// By short name.
+    pinned_names: BTreeMap<String, String>,
+}
+
+impl BuiltImages {
+    /// What a job runs instead of `image`. `None` if it was not built.
+    pub fn pinned_name(&self, image: &str) -> Option<&str> {
+        self.pinned_names.get(&short_name(image)).map(String::as_str)
+    }
+}
+
 impl BuildFlags {
     /// Pulls or builds the images of the services with `build`, and applies `--pull` to the others.
     pub async fn provide_images(&self, session: &Session, project: &Project, names: &BTreeSet<String>) -> anyhow::Result<()> {
         let services = Box::pin(self.services_to_build(&session.client, project, names, false)).await?;
-        Box::pin(build(session, &services.iter().collect::<Vec<_>>(), &[])).await
+        Box::pin(build(session, &services.iter().collect::<Vec<_>>(), &[])).await.map(drop)
     }
 
     /// The same for the container of `run`. It is no release, so it does not replace an image that the cluster has.
@@ -130,11 +144,10 @@ impl BuildFlags {
         let repository = own_name.rsplit_once(':').map_or(own_name.as_str(), |(repository, _)| repository);
         // The builder keeps the service's image, too. Without it, the next `up` would build.
         let service = Service { image: format!("{repository}:compose-run"), ..service };
-        build_service(&builder, &service, &[])?;
+        let built = build_service(&builder, &service, &[])?;
         let name = temporary_job::new_id(&format!("{repository}:run-"));
-        let id = Box::pin(push(client, &builder, &service.image, name.clone())).await?;
-        let pinned_name = PushedImage { id: id.as_str().into(), ..PushedImage::default() }.pinned_name(&own_name);
-        Ok(Some(TemporaryImage { name, pinned_name }))
+        let pushed = Box::pin(push(client, &builder, &built, &name)).await?;
+        Ok(Some(TemporaryImage { name, pinned_name: pushed.pinned_name(&own_name) }))
     }
 
     /// Says which images [`Self::provide_images`] would build, and returns their names. Fails if it could not build them.
@@ -310,22 +323,23 @@ pub fn can_be_built(service: &Service) -> bool {
 }
 
 /// Builds all images before it pushes the first, so that a failed build changes nothing. `flags` are for the builder.
-pub async fn build(session: &Session, services: &[&Service], flags: &[&str]) -> anyhow::Result<()> {
-    let Some(first) = services.first() else { return Ok(()) };
+pub async fn build(session: &Session, services: &[&Service], flags: &[&str]) -> anyhow::Result<BuiltImages> {
+    let mut images = BuiltImages::default();
+    let Some(first) = services.first() else { return Ok(images) };
     let builder = require_builder(first)?;
-    let mut built: Vec<(&str, String)> = Vec::new();
+    let mut built: Vec<(String, ImageId)> = Vec::new();
     for service in services {
         let name = checked_name(&service.image).with_context(|| format!("cannot build service {:?}", service.name))?;
         // Several services can share an image.
-        if built.iter().all(|(_, other)| *other != name) {
-            build_service(&builder, service, flags)?;
-            built.push((service.image.as_str(), name));
+        if built.iter().all(|(other, _)| *other != name) {
+            built.push((name, build_service(&builder, service, flags)?));
         }
     }
-    for (image, name) in built {
-        Box::pin(push(&session.client, &builder, image, name)).await?;
+    for (name, id) in built {
+        let pinned_name = Box::pin(push(&session.client, &builder, &id, &name)).await?.pinned_name(&name);
+        images.pinned_names.insert(name, pinned_name);
     }
-    Ok(())
+    Ok(images)
 }
 
 fn preferred_builder() -> Option<Builder> {
@@ -342,17 +356,17 @@ fn require_builder(service: &Service) -> anyhow::Result<Builder> {
     })
 }
 
-fn build_service(builder: &Builder, service: &Service, flags: &[&str]) -> anyhow::Result<()> {
-    let Some(build) = &service.build else { return Ok(()) };
+fn build_service(builder: &Builder, service: &Service, flags: &[&str]) -> anyhow::Result<ImageId> {
+    let build = service.build.as_ref().with_context(|| format!("service {:?} has no `build`", service.name))?;
     note(&format!("Building {}", service.name));
     builder.build(build, &service.image, flags).with_context(|| format!("cannot build service {:?}", service.name))
 }
 
-/// Pushes the builder's `image` as `name`, and returns its id.
-async fn push(client: &Client, builder: &Builder, image: &str, name: String) -> anyhow::Result<String> {
-    let names = [name];
+/// Pushes an image of the builder as `name`. The result has only its id in the cluster.
+async fn push(client: &Client, builder: &Builder, image: &ImageId, name: &str) -> anyhow::Result<PushedImage> {
+    let names = [name.to_owned()];
     let pushed = Box::pin(upload::push_built(client, &builder.export(image)?, &names)).await;
-    let pushed = pushed.with_context(|| format!("cannot push {image}"))?;
+    let pushed = pushed.with_context(|| format!("cannot push {name}"))?;
     note(&pushed.summary(&names));
-    Ok(pushed.image.id)
+    Ok(PushedImage { id: pushed.image.id.as_str().into(), ..PushedImage::default() })
 }

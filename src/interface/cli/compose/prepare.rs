@@ -8,6 +8,7 @@ use std::process::Command;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::build::BuiltImages;
 use super::deployed::{self, DeployedProject, items};
 use super::{contents, earlier_copies, flags, pull, release, summary, target};
 use crate::jobs::jobspec_input::{MAX_SOURCE_BYTES, report};
@@ -46,6 +47,7 @@ pub struct Request {
     pub needs_health: bool,
     /// Nothing is pushed or pulled.
     pub is_dry_run: bool,
+    pub built: BuiltImages,
 }
 
 /// What a conversion does with the files of binds.
@@ -121,6 +123,16 @@ fn without_unset_fields(mut job: Value) -> Value {
         }
     }
     job
+}
+
+fn pin_built_images(job: &mut Value, built: &BuiltImages) {
+    for task in objects_in(job.get_mut("TaskGroups")).flat_map(|group| objects_in(group.get_mut("Tasks"))) {
+        if let Some(image) = task.get_mut("Config").and_then(|config| config.get_mut("image"))
+            && let Some(pinned_name) = image.as_str().and_then(|name| built.pinned_name(name))
+        {
+            *image = pinned_name.into();
+        }
+    }
 }
 
 fn objects_in(list: Option<&mut Value>) -> impl Iterator<Item = &mut Map<String, Value>> {
@@ -312,6 +324,9 @@ pub async fn from_files(client: &Client, outline: &Project, options: &mut Option
     let (project, release) = loop {
         let (project, mut jobs) = Box::pin(convert(client, &models, options, files)).await?;
         Box::pin(prefer_neighbours(client, &project, &mut jobs)).await?;
+        for converted in &mut jobs {
+            pin_built_images(&mut converted.job, &request.built);
+        }
         let release = request.release(&project, jobs, &outdated);
         // A service that is replaced anyway takes today's form.
         let earlier = options.target.earlier_services.len();

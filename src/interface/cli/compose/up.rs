@@ -162,6 +162,7 @@ impl<'a> Update<'a> {
         let Some(prepared) = interrupts.until_first(preparing).await.transpose()? else { return Ok(None) };
         // `--watch` applies the files again.
         self.options.renewed_services.clear();
+        self.request.built = Default::default();
         if self.request.only_creates {
             note("A created container gets its node, its ID and its files when it starts.");
         }
@@ -201,13 +202,14 @@ impl<'a> Update<'a> {
     }
 
     /// A push moves the name of an image, so a release that the cluster would refuse builds nothing.
-    async fn provide_images(&self, images: &BuildFlags) -> anyhow::Result<()> {
+    async fn provide_images(&mut self, images: &BuildFlags) -> anyhow::Result<()> {
         let (client, selected) = (&self.session.client, self.request.selected(&self.outline));
         let services = Box::pin(images.services_to_build(client, &self.outline, &selected, false)).await?;
         if !services.is_empty() {
             Box::pin(prepare::require_accepted(client, &self.outline.name, &self.options, &self.request)).await?;
         }
-        Box::pin(build::build(self.session, &services.iter().collect::<Vec<_>>(), &[])).await
+        self.request.built = Box::pin(build::build(self.session, &services.iter().collect::<Vec<_>>(), &[])).await?;
+        Ok(())
     }
 
     async fn show_plan(&mut self, images: &BuildFlags, json: bool) -> Outcome {

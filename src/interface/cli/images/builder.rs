@@ -3,8 +3,9 @@
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
+use std::{fs, slice};
 
 use anyhow::{Context as _, bail, ensure};
 
@@ -20,37 +21,47 @@ const NAMES: [&str; 3] = ["docker", "podman", "buildah"];
 
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Podman and buildah read these, also under the name docker, and Docker ignores them. The OCI format has no HEALTHCHECK. Without cached
+/// layers, each build gives another image.
+const BUILD_VARIABLES: [(&str, &str); 2] = [("BUILDAH_FORMAT", "docker"), ("BUILDAH_LAYERS", "true")];
+
 pub struct Builder {
     program: PathBuf,
-    kind: Kind,
+    is_buildah: OnceLock<bool>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Docker,
-    Podman,
-    Buildah,
+/// The digest by which a builder knows an image. Unlike a tag, it never leads to another image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImageId(String);
+
+impl ImageId {
+    /// Podman and buildah leave out the algorithm.
+    fn parse(text: &str) -> Option<Self> {
+        let hex = text.trim().trim_start_matches("sha256:");
+        (!hex.is_empty() && hex.bytes().all(|byte| byte.is_ascii_hexdigit())).then(|| Self(hex.to_owned()))
+    }
+
+    fn of(image: &ExportedImage) -> Self {
+        Self(image.config.digest.hex().to_owned())
+    }
 }
 
 impl Builder {
-    /// The installed programs, the preferred one first. A docker without a daemon is left out, unless it is the only one.
+    /// The installed programs, the preferred one first. The first is left out if it does not answer, unless it is the only one.
     pub fn installed() -> Vec<Self> {
         if let Some(program) = std::env::var_os(VARIABLE).filter(|program| !program.is_empty()) {
             return vec![Self::new(program.into())];
         }
         let mut builders: Vec<Self> = NAMES.into_iter().filter_map(system_program::in_path).map(Self::new).collect();
         if builders.len() > 1 && !builders[0].is_ready() {
-            note("docker is not used, because its daemon does not answer.");
+            note(&format!("{} is not used, because its daemon does not answer.", builders[0].name()));
             builders.remove(0);
         }
         builders
     }
 
+    /// Whether it answers. Docker does so only with its daemon.
     pub fn is_ready(&self) -> bool {
-        self.kind != Kind::Docker || self.has_daemon()
-    }
-
-    fn has_daemon(&self) -> bool {
         let child = Command::new(&self.program).arg("version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
         let Ok(mut child) = child else { return false };
         let (sender, ended) = mpsc::channel();
@@ -69,18 +80,22 @@ impl Builder {
     }
 
     fn new(program: PathBuf) -> Self {
-        let kind = match program.file_name().and_then(|name| name.to_str()) {
-            Some("podman") => Kind::Podman,
-            Some("buildah") => Kind::Buildah,
-            _ => Kind::Docker,
-        };
-        Self { program, kind }
+        Self { program, is_buildah: OnceLock::new() }
     }
 
-    /// Builds an image into the builder's own store. Its output goes to the standard error.
-    pub fn build(&self, build: &Build, name: &str, flags: &[&str]) -> anyhow::Result<()> {
+    /// Buildah has other commands than docker and podman for an image in its store.
+    fn is_buildah(&self) -> bool {
+        let ask = || Command::new(&self.program).arg("--version").stdin(Stdio::null()).output();
+        *self.is_buildah.get_or_init(|| ask().is_ok_and(|output| output.stdout.starts_with(b"buildah ")))
+    }
+
+    /// Builds an image into the builder's own store, and returns its id there. Its output goes to the standard error.
+    pub fn build(&self, build: &Build, name: &str, flags: &[&str]) -> anyhow::Result<ImageId> {
+        // The builder replaces the file, so it needs a directory.
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let id_file = directory.path().join("id");
         let mut command = Command::new(&self.program);
-        command.args(self.build_arguments(build, name, flags)).stdout(io::stderr());
+        command.args(build_arguments(build, name, &id_file, flags)).envs(BUILD_VARIABLES).stdout(io::stderr());
         command.stdin(if build.dockerfile_inline.is_some() { Stdio::piped() } else { Stdio::null() });
         let mut child = command.spawn().with_context(|| self.cannot_run())?;
         if let Some((mut input, text)) = child.stdin.take().zip(build.dockerfile_inline.as_ref()) {
@@ -89,36 +104,30 @@ impl Builder {
         }
         let status = child.wait()?;
         ensure!(status.success(), "{} has failed ({status})", self.program.display());
-        Ok(())
+        let reported = fs::read_to_string(&id_file).ok().and_then(|text| ImageId::parse(&text));
+        reported.and_then(|id| self.stored_id(&id, name)).with_context(|| {
+            format!(
+                "{} has not kept the image that it has built. If buildx uses another builder than the default one, run `docker buildx \
+                 use default` and unset BUILDX_BUILDER, or name that builder with `pannier compose build --builder`",
+                self.name()
+            )
+        })
     }
 
-    fn build_arguments(&self, build: &Build, name: &str, flags: &[&str]) -> Vec<String> {
-        let mut arguments = vec!["build".to_owned(), format!("--tag={name}")];
-        if self.kind != Kind::Docker {
-            // The OCI format has no HEALTHCHECK. Without cached layers, each build gives another image.
-            arguments.extend(["--format=docker".to_owned(), "--layers".to_owned()]);
-        }
-        let context = Path::new(&build.context);
-        arguments.extend(match (&build.dockerfile_inline, &build.dockerfile) {
-            (Some(_), _) => Some("--file=-".to_owned()),
-            (None, Some(file)) if context.is_absolute() => Some(format!("--file={}", context.join(file).display())),
-            (None, file) => file.as_ref().map(|file| format!("--file={file}")),
-        });
-        arguments.extend(build.args.iter().map(|(key, value)| format!("--build-arg={key}={value}")));
-        arguments.extend(build.target.iter().map(|target| format!("--target={target}")));
-        arguments.extend(build.platform.iter().map(|platform| format!("--platform={platform}")));
-        arguments.extend(build.flags.iter().cloned().chain(flags.iter().map(|flag| (*flag).to_owned())));
-        arguments.push(build.context.clone());
-        arguments
+    /// The id in the store of an image that a build has reported and tagged as `name`.
+    fn stored_id(&self, reported: &ImageId, name: &str) -> Option<ImageId> {
+        // With Docker's containerd store, some versions of buildx report the digest of the configuration, which the store cannot look up.
+        self.id_of(&reported.0).or_else(|| self.id_of(name).filter(|tagged| self.has_configuration(tagged, slice::from_ref(reported))))
     }
 
-    /// Reads an image of the builder's store.
-    pub fn export(&self, name: &str) -> anyhow::Result<Vec<ExportedImage>> {
+    /// Reads the variants of an image of the builder's store.
+    pub fn export(&self, ImageId(id): &ImageId) -> anyhow::Result<Vec<ExportedImage>> {
         let mut command = Command::new(&self.program);
-        match self.kind {
-            Kind::Docker | Kind::Podman => command.args(["save", name]),
-            Kind::Buildah => command.args(["push", "--quiet", name, "docker-archive:/dev/stdout"]),
-        };
+        if self.is_buildah() {
+            command.args(["push", "--quiet", id, "docker-archive:/dev/stdout"]);
+        } else {
+            command.args(["save", id]);
+        }
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().with_context(|| self.cannot_run())?;
         let images = export::read_stream(&mut child.stdout.take().context("no pipe")?);
         let status = child.wait()?;
@@ -126,39 +135,51 @@ impl Builder {
             Ok(images) if status.success() => Ok(images),
             // Without an exit code, the builder was ended by the closed pipe.
             Err(cause) if status.success() || status.code().is_none() => Err(cause.into()),
-            _ => bail!("{} cannot export {name} ({status})", self.program.display()),
+            _ => bail!("{} cannot export the image {id} ({status})", self.program.display()),
         }
-    }
-
-    pub fn has(&self, name: &str) -> bool {
-        self.inspected_id(name).is_some()
     }
 
     /// Whether the configuration of the builder's image `name` has one of these digests.
-    pub fn has_one_of(&self, name: &str, ids: &[&str]) -> bool {
-        let Some(own) = self.inspected_id(name) else { return false };
-        // Podman and buildah leave out the algorithm.
-        if ids.iter().any(|id| own.trim_start_matches("sha256:") == id.trim_start_matches("sha256:")) {
-            return true;
-        }
+    pub fn has_one_of(&self, name: &str, digests: &[&str]) -> bool {
+        let digests: Vec<ImageId> = digests.iter().filter_map(|digest| ImageId::parse(digest)).collect();
+        self.id_of(name).is_some_and(|id| self.has_configuration(&id, &digests))
+    }
+
+    fn has_configuration(&self, id: &ImageId, digests: &[ImageId]) -> bool {
         // With Docker's containerd store, the id is the digest of a manifest or an index. Only an export has that of the configuration.
-        let is_known = |image: &ExportedImage| ids.contains(&image.config.digest.to_string().as_str());
-        self.kind == Kind::Docker && self.export(name).is_ok_and(|variants| variants.iter().any(is_known))
+        digests.contains(id) || self.export(id).is_ok_and(|variants| variants.iter().any(|image| digests.contains(&ImageId::of(image))))
     }
 
     /// `None` if the builder lacks the image.
-    fn inspected_id(&self, name: &str) -> Option<String> {
-        let inspect = match self.kind {
-            Kind::Docker | Kind::Podman => ["image", "inspect", "--format={{.Id}}"],
-            Kind::Buildah => ["inspect", "--type=image", "--format={{.FromImageID}}"],
+    pub fn id_of(&self, name: &str) -> Option<ImageId> {
+        let inspect = if self.is_buildah() {
+            ["inspect", "--type=image", "--format={{.FromImageID}}"]
+        } else {
+            ["image", "inspect", "--format={{.Id}}"]
         };
         let output = Command::new(&self.program).args(inspect).arg(name).output().ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        if output.status.success() { ImageId::parse(&String::from_utf8_lossy(&output.stdout)) } else { None }
     }
 
     fn cannot_run(&self) -> String {
         format!("cannot run {} ({VARIABLE} selects another builder)", self.program.display())
     }
+}
+
+fn build_arguments(build: &Build, name: &str, id_file: &Path, flags: &[&str]) -> Vec<String> {
+    let mut arguments = vec!["build".to_owned(), format!("--tag={name}"), format!("--iidfile={}", id_file.display())];
+    let context = Path::new(&build.context);
+    arguments.extend(match (&build.dockerfile_inline, &build.dockerfile) {
+        (Some(_), _) => Some("--file=-".to_owned()),
+        (None, Some(file)) if context.is_absolute() => Some(format!("--file={}", context.join(file).display())),
+        (None, file) => file.as_ref().map(|file| format!("--file={file}")),
+    });
+    arguments.extend(build.args.iter().map(|(key, value)| format!("--build-arg={key}={value}")));
+    arguments.extend(build.target.iter().map(|target| format!("--target={target}")));
+    arguments.extend(build.platform.iter().map(|platform| format!("--platform={platform}")));
+    arguments.extend(build.flags.iter().cloned().chain(flags.iter().map(|flag| (*flag).to_owned())));
+    arguments.push(build.context.clone());
+    arguments
 }
 
 #[cfg(test)]
@@ -175,8 +196,8 @@ mod tests {
             ..Build::default()
         };
         assert_eq!(
-            Builder::new("/usr/bin/docker".into()).build_arguments(&build, "shop-web", &["--pull"]).join(" "),
-            "build --tag=shop-web --file=/src/web/prod.Dockerfile --build-arg=A=b --target=last --pull /src/web"
+            build_arguments(&build, "shop-web", Path::new("/tmp/id"), &["--pull"]).join(" "),
+            "build --tag=shop-web --iidfile=/tmp/id --file=/src/web/prod.Dockerfile --build-arg=A=b --target=last --pull /src/web"
         );
     }
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 
-pub use self::builder::Builder;
+pub use self::builder::{Builder, ImageId};
 pub use self::push::checked_name;
 use super::connection::{Connection, Session};
 use super::exit::{Exit, Outcome};

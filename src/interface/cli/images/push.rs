@@ -92,7 +92,7 @@ fn read(source: &str) -> anyhow::Result<Vec<ExportedImage>> {
         return export::read_path(path).with_context(|| format!("cannot read {source}"));
     }
     let builders = Builder::installed();
-    let Some(builder) = builders.iter().find(|builder| builder.has(source)) else {
+    let Some((builder, id)) = builders.iter().find_map(|builder| Some((builder, builder.id_of(source)?))) else {
         let names: Vec<String> = builders.iter().map(Builder::name).collect();
         let reason = if names.is_empty() {
             "neither docker, podman nor buildah is installed".to_owned()
@@ -101,5 +101,5 @@ fn read(source: &str) -> anyhow::Result<Vec<ExportedImage>> {
         };
         bail!("{source} is no archive and no OCI directory, and {reason}");
     };
-    Ok(builder.export(source)?.into_iter().map(|image| ExportedImage { names: vec![source.to_owned()], ..image }).collect())
+    Ok(builder.export(&id)?.into_iter().map(|image| ExportedImage { names: vec![source.to_owned()], ..image }).collect())
 }

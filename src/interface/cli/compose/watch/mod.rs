@@ -129,9 +129,9 @@ impl WatchArgs {
 
 /// Builds the images of `services`, and updates the services `named`, or all.
 async fn deploy(session: &Session, project: &Project, options: &Options, services: &[String], named: Vec<String>) -> anyhow::Result<()> {
-    let built: Vec<_> = project.services.iter().filter(|service| service.build.is_some() && services.contains(&service.name)).collect();
-    Box::pin(build::build(session, &built, &[])).await?;
-    let request = Request { services: named, skips_dependencies: true, ..Request::default() };
+    let to_build: Vec<_> = project.services.iter().filter(|service| service.build.is_some() && services.contains(&service.name)).collect();
+    let built = Box::pin(build::build(session, &to_build, &[])).await?;
+    let request = Request { services: named, skips_dependencies: true, built, ..Request::default() };
     let mut update = Update::new(session, project.clone(), options.clone(), request);
     Box::pin(update.apply(&mut Interrupts::default())).await.map(drop)
 }
