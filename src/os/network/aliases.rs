@@ -1,10 +1,12 @@
 //! Short names by which the groups of one job find each other on the node's bridge.
 //!
-//! Programs such as nginx resolve a name only when they start. So each group with aliases gets its address with the job's first network on
-//! the node, and an instance keeps its address until the job's last network is gone. The name server reads one file per network, with lines
-//! as in `/etc/hosts`.
+//! Programs such as nginx resolve a name only when they start. So the name of each replica has one address for as long as a program on the
+//! node may know it, and [`forwards`] leads that address to the replica's current instance. The name server reads one file per network, with
+//! lines as in `/etc/hosts`.
 
 mod filters;
+mod forwards;
+mod holds;
 mod job_record;
 mod name_files;
 mod names;
@@ -19,13 +21,16 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 
-use self::job_record::{JobRecord, instance};
+pub use self::forwards::WrittenRules;
+pub use self::holds::Readiness;
+use self::job_record::{JobRecord, Replica, instance};
 use crate::error::NetworkError;
 use crate::mac::Mac;
 use crate::remote_groups::RemoteGroup;
 use crate::segments::{Endpoint, Separation};
 use crate::subnets;
 use crate::visible_names::InstanceNames;
+use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 
 /// The directory below the state directory.
@@ -48,6 +53,8 @@ pub struct Member {
     pub separation: Separation,
     /// The groups that run on any node. No address is kept for their instances.
     pub free_groups: BTreeSet<String>,
+    /// It takes the place of an instance on this node or another one.
+    pub is_replacement: bool,
 }
 
 /// The file with the names that a network resolves.
@@ -156,16 +163,23 @@ impl Aliases {
         self.jobs.values().any(|job| job.separated.contains_key(network))
     }
 
-    /// Any address that is kept for the job.
+    /// Any address that is kept for the job, if it has a network.
     pub fn address_of_job(&self, job: &str) -> Option<Ipv4Addr> {
-        self.jobs.get(job)?.reserved.values().next().copied()
+        self.jobs.get(job).filter(|record| !record.networks.is_empty())?.reserved.values().next().copied()
     }
 
-    /// The address that is kept for the instance, and whether a network has it now.
-    pub fn reservation(&self, member: &Member) -> Option<(Ipv4Addr, bool)> {
+    /// The address of the instance's name, unless a network has it.
+    pub fn free_reservation(&self, member: &Member) -> Option<Ipv4Addr> {
         let job = self.jobs.get(&member.job).filter(|_| !member.free_groups.contains(&member.group))?;
         let address = *job.reserved.get(&instance(&member.group, member.index))?;
-        Some((address, job.networks.values().any(|(_, used)| *used == address)))
+        (!job.used().contains(&address)).then_some(address)
+    }
+
+    /// Frees the addresses of the jobs without a network that `is_dropped` selects by their name and address. Returns whether there were any.
+    pub fn drop_dormant(&mut self, is_dropped: impl Fn(&str, Ipv4Addr) -> bool) -> bool {
+        let count = self.jobs.len();
+        self.jobs.retain(|job, record| !record.networks.is_empty() || !record.reserved.values().any(|address| is_dropped(job, *address)));
+        self.jobs.len() < count
     }
 
     /// Adds a network to its job. Returns the groups that need [`Self::reserve`]. [`Self::publish`] has to follow.
@@ -185,10 +199,14 @@ impl Aliases {
         job.own_aliases.insert(network.to_owned(), member.aliases.get(&member.group).cloned().unwrap_or_default());
         if job.networks.insert(network.to_owned(), (member.group.clone(), address)).is_none() {
             if !member.free_groups.contains(&member.group) {
-                job.reserved.insert(instance(&member.group, member.index), address);
+                let named = *job.reserved.entry(instance(&member.group, member.index)).or_insert(address);
+                job.replicas.insert(network.to_owned(), Replica { address: named, version: member.version });
             }
             if job.has_ready(&member.group) {
                 job.hidden.insert(network.to_owned());
+            }
+            if member.is_replacement {
+                job.interrupt(&member.group, Timestamp::now());
             }
         }
         job.aliases
@@ -205,13 +223,25 @@ impl Aliases {
         }
     }
 
-    /// Sets whether the name of the group should lead to this network. Returns whether that is a change, which [`Self::publish`] has to
-    /// follow.
-    pub fn set_ready(&mut self, network: &str, is_ready: bool) -> bool {
+    /// Sets how the name of the group leads to this network. Returns whether that is a change, which [`Self::publish`] has to follow.
+    pub fn set_readiness(&mut self, network: &str, readiness: Readiness) -> bool {
         let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return false };
-        let has_changed = if is_ready { job.ready.insert(network.to_owned()) } else { job.ready.remove(network) };
+        let set = |networks: &mut BTreeSet<String>, is_member| {
+            if is_member { networks.insert(network.to_owned()) } else { networks.remove(network) }
+        };
+        let is_ready = readiness == Readiness::Ready;
+        let has_ready_changed = set(&mut job.ready, is_ready);
+        let has_closed_changed = set(&mut job.closed, matches!(readiness, Readiness::Closed | Readiness::Draining));
+        if has_ready_changed {
+            set(&mut job.hidden, !is_ready);
+        }
+        // A crash begins no hold, or a task that keeps crashing would let all of its callers hang.
+        if has_closed_changed && readiness == Readiness::Draining {
+            let group = job.networks[network].0.clone();
+            job.interrupt(&group, Timestamp::now());
+        }
+        let has_changed = has_ready_changed || has_closed_changed;
         if has_changed {
-            _ = if is_ready { job.hidden.remove(network) } else { job.hidden.insert(network.to_owned()) };
             self.changed.insert(name.clone());
         }
         has_changed
@@ -221,18 +251,34 @@ impl Aliases {
     pub fn leave(&mut self, network: &str) {
         let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return };
         self.changed.insert(name.clone());
-        // No later instance wants the address of a group without aliases, such as that of a one-off command.
-        if let Some((_, address)) = job.networks.remove(network).filter(|(group, _)| !job.aliases.contains_key(group)) {
+        job.networks.remove(network);
+        let replica = job.replicas.remove(network);
+        let has_name = job.own_aliases.remove(network).is_some_and(|aliases| !aliases.is_empty());
+        // Nobody has resolved the address of an instance without aliases, such as that of a one-off command.
+        if let Some(Replica { address, .. }) = replica
+            && !has_name
+            && job.replicas.values().all(|other| other.address != address)
+        {
             job.reserved.retain(|_, reserved| *reserved != address);
         }
         job.separated.remove(network);
         self.written.remove(network);
-        job.own_aliases.remove(network);
         job.instance_names.remove(network);
         job.ready.remove(network);
         job.hidden.remove(network);
-        self.jobs.retain(|_, job| !job.networks.is_empty());
+        job.closed.remove(network);
+        if job.networks.is_empty() {
+            job.become_dormant();
+        }
+        self.forget_unknown_jobs();
         fs::remove_file(file(&self.state_dir, network)).or_log();
+    }
+
+    /// Keeps a job without networks only while a member of its named networks runs, such as the reverse proxy of another project.
+    fn forget_unknown_jobs(&mut self) {
+        let in_use: BTreeSet<String> = self.present().flat_map(|endpoint| endpoint.segments).map(|segment| segment.name.clone()).collect();
+        let is_known = |job: &JobRecord| !job.reserved.is_empty() && !job.former_segments.is_disjoint(&in_use);
+        self.jobs.retain(|_, job| !job.networks.is_empty() || is_known(job));
     }
 
     pub fn set_remote_groups(&mut self, groups: &[RemoteGroup]) -> Result<(), NetworkError> {

@@ -57,6 +57,15 @@ pub struct Leases {
     pub aliases: Aliases,
 }
 
+impl Pool<'_> {
+    fn contains(self, address: Ipv4Addr) -> bool {
+        match self {
+            Self::Bridge(subnet) => subnet.contains(&address),
+            Self::Cluster(blocks) => blocks.iter().any(|block| block.contains(&address)),
+        }
+    }
+}
+
 impl Lease {
     pub fn is_routed(&self) -> bool {
         self.job_namespace.is_some()
@@ -159,19 +168,13 @@ impl Leases {
         Ok(())
     }
 
-    /// Gives `alloc` the address of its instance, for [`Self::assign`], and returns the names of its job. If another network still has that
-    /// address, `alloc` gets a new one with `may_move`; otherwise the result is `None`.
-    pub fn join(
-        &mut self,
-        alloc: &str,
-        member: &Member,
-        may_move: bool,
-        pool: Pool<'_>,
-    ) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
-        let address = match (self.address_near(alloc, None), self.aliases.reservation(member)) {
-            (Some(address), _) | (None, Some((address, false))) => address,
-            (None, Some(_)) if !may_move => return Ok(None),
-            (None, _) => self.new_address(pool)?,
+    /// Gives `alloc` an address for [`Self::assign`], and returns the names of its job. That is the address of its name, if it is free.
+    pub fn join(&mut self, alloc: &str, member: &Member, pool: Pool<'_>) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
+        // The cluster network may have been turned on or off since the job's last instance.
+        self.aliases.drop_dormant(|job, address| job == member.job && !pool.contains(address));
+        let address = match self.address_near(alloc, None).or_else(|| self.aliases.free_reservation(member)) {
+            Some(address) => address,
+            None => self.new_address(pool)?,
         };
         let groups = self.aliases.join(alloc, member, address);
         for group in &groups {
@@ -182,7 +185,7 @@ impl Leases {
             self.store_last()?;
         }
         self.aliases.update_addresses();
-        Ok(Some(self.aliases.names_of_job(&member.job)))
+        Ok(self.aliases.names_of_job(&member.job, alloc))
     }
 
     /// Returns the lease of `alloc` and the address of one of its virtual machines, which is assigned first if necessary. `None`: `alloc` has no
@@ -232,12 +235,16 @@ impl Leases {
 
     fn choose_address(&mut self, pool: Pool<'_>) -> Result<Ipv4Addr, NetworkError> {
         let used = self.by_alloc.values().flat_map(|lease| lease.addresses().chain(lease.mapped)).chain(self.aliases.addresses()).collect();
-        let address = match pool {
+        let chosen = match pool {
             Pool::Bridge(subnet) => {
                 next_address(&[subnet], self.last, &used).ok_or(NetworkError::AddressesExhausted { subnet: subnet.into() })
             }
             Pool::Cluster(blocks) => next_address(blocks, self.last, &used).ok_or(NetworkError::BlocksExhausted),
-        }?;
+        };
+        if chosen.is_err() && self.aliases.drop_dormant(|_, address| pool.contains(address)) {
+            return self.choose_address(pool);
+        }
+        let address = chosen?;
         self.last = Some(address);
         Ok(address)
     }

@@ -80,7 +80,7 @@ mod uplink;
 mod visible_names;
 mod watch;
 
-pub use aliases::Member;
+pub use aliases::{Member, Readiness};
 pub use attach::port_name;
 pub use bridge_network::BridgeNetwork;
 pub use closed_ports::{watch_closed_ports, watch_task_ports};

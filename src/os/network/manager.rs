@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 use tokio::task;
 use tokio::time::Instant;
 
-use crate::aliases::Member;
+use crate::aliases::{Member, Readiness};
 use crate::bridge_network::BridgeNetwork;
 use crate::cluster::{ClusterHandle, SharedState};
 use crate::cni::Cni;
@@ -28,9 +27,6 @@ use crate::watch::Watch;
 use pannier_util::sync::lock;
 use pannier_util::task::OwnedTask;
 
-/// How often [`NetworkManager::join`] looks whether an address is free.
-const JOIN_INTERVAL: Duration = Duration::from_millis(20);
-
 /// Creates, repairs and removes the networks of a node's allocations. Each node has one manager.
 ///
 /// After a crash at any point, or if its future was dropped, every call can be repeated and completes the earlier one. Calls for different
@@ -43,8 +39,8 @@ pub struct NetworkManager {
     /// Opened by the first call.
     node: Arc<Mutex<Option<Node>>>,
     removals: Arc<Mutex<Vec<Removal>>>,
-    /// The arguments of the calls of [`Self::set_ready`] that wait for the lock.
-    readiness: Arc<Mutex<BTreeMap<String, bool>>>,
+    /// The arguments of the calls of [`Self::set_readiness`] that wait for the lock.
+    readiness: Arc<Mutex<BTreeMap<String, Readiness>>>,
     /// DHCP servers of virtual machines, by allocation and name.
     guests: Arc<Mutex<BTreeMap<(String, String), OwnedTask>>>,
     /// Notified when an allocation needs the bridge.
@@ -119,18 +115,12 @@ impl NetworkManager {
         }
     }
 
-    /// Call this before [`Self::create`] for an instance of a job with aliases. Returns the job's names. The instance waits this long for
-    /// the address of its predecessor, and then takes another one.
-    pub async fn join(&self, alloc: &str, member: &Member, patience: Duration) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
+    /// Call this before [`Self::create`] for an instance of a job with aliases. Returns the job's names.
+    pub async fn join(&self, alloc: &str, member: &Member) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
         check_alloc(alloc)?;
-        let deadline = Instant::now() + patience;
-        loop {
-            let (alloc, member, may_move) = (alloc.to_owned(), member.clone(), Instant::now() >= deadline);
-            if let Some(names) = self.with_node(move |node| node.join(&alloc, &member, may_move)).await? {
-                return Ok(names);
-            }
-            tokio::time::sleep(JOIN_INTERVAL).await;
-        }
+        let alloc = alloc.to_owned();
+        let member = member.clone();
+        self.with_node(move |node| node.join(&alloc, &member)).await
     }
 
     /// The first address that a member has in the subnets of its named networks. Fails if one of them is full.
@@ -146,12 +136,12 @@ impl NetworkManager {
 
     /// The aliases of a group leave out an instance that stops or starts while another one is ready. Waiting calls share one write,
     /// and only the first of them returns its failure.
-    pub async fn set_ready(&self, alloc: String, is_ready: bool) -> Result<(), NetworkError> {
-        lock(&self.readiness).insert(alloc, is_ready);
+    pub async fn set_readiness(&self, alloc: String, readiness: Readiness) -> Result<(), NetworkError> {
+        lock(&self.readiness).insert(alloc, readiness);
         let readiness = Arc::clone(&self.readiness);
         let work = move |node: &mut Node| {
             let waiting = std::mem::take(&mut *lock(&readiness));
-            node.set_ready(&waiting)
+            node.set_readiness(&waiting)
         };
         self.with_node(work).await
     }

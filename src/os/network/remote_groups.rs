@@ -1,5 +1,6 @@
 //! The groups that containers reach through the cluster network. Their aliases lead to one address, which the node balances.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use crate::segments::Segment;
@@ -27,8 +28,8 @@ pub struct LocalName<'a> {
     pub job: &'a str,
     pub alias: &'a str,
     pub address: Ipv4Addr,
-    /// The address is only kept for an instance, which may never start on this node.
-    pub is_vacant: bool,
+    /// The address of the instance itself. `None`: the address is only reserved, and an instance may never start on this node.
+    pub instance: Option<Ipv4Addr>,
 }
 
 impl RemoteGroup {
@@ -52,7 +53,7 @@ pub fn names<'a>(
         let Some(address) = group.address else { continue };
         for alias in &group.aliases {
             let is_same = |name: &LocalName<'_>| name.job == group.job && name.alias == alias;
-            let leads_to_group = |name: &LocalName<'_>| is_same(name) && !(name.is_vacant && group.has_instance_elsewhere);
+            let leads_to_group = |name: &LocalName<'_>| is_same(name) && !(name.instance.is_none() && group.has_instance_elsewhere);
             let is_own = group.job == job && group.name == own && !group.runs_on_any_node;
             if (group.is_of_spread_job && !is_own) || !local.iter().any(leads_to_group) {
                 local.retain(|name| !is_same(name));
@@ -60,5 +61,8 @@ pub fn names<'a>(
             }
         }
     }
+    // An instance and its successor have the same name and address.
+    let mut listed = BTreeSet::new();
+    local.retain(|name| listed.insert((name.alias, name.address)));
     local.into_iter().map(|name| (name.alias.to_owned(), name.address)).chain(remote).collect()
 }

@@ -104,6 +104,16 @@ impl Endpoint<'_> {
         })
     }
 
+    /// Whether the rules of its networks let it connect to `other`. Without named networks, it only knows the names of its own job.
+    pub fn reaches(&self, other: &Self) -> bool {
+        if self.segments.is_empty() { other.job == self.job } else { self.peer(other).is_some() }
+    }
+
+    /// The address under which it knows `other`.
+    pub fn known_address_of(&self, other: &Self) -> Ipv4Addr {
+        self.peer(other).and_then(|peer| peer.fixed).unwrap_or(other.address)
+    }
+
     /// They are the same for all endpoints with this job, these named networks and these addresses in subnets.
     pub fn peers(&self, all: &[Self]) -> Vec<Peer> {
         all.iter().filter_map(|other| self.peer(other)).collect::<BTreeSet<_>>().into_iter().collect()

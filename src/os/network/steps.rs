@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use self::ports::published;
 pub use self::repair::Repaired;
+use crate::aliases::WrittenRules;
 use crate::attach::{INTERFACE, attach, port_name};
 use crate::blocked::BlockedAddresses;
 use crate::bridge;
@@ -42,6 +43,7 @@ pub struct Node {
     leases: Leases,
     spare: Spare,
     filters: Filters,
+    name_rules: WrittenRules,
     node_routes: NodeRoutes,
     blocked: BlockedAddresses,
     /// `None`: the node has no part of the cluster network.
@@ -85,6 +87,7 @@ impl Node {
             spare: Spare::new(config.subnet_v6.is_some()),
             node_routes: NodeRoutes::default(),
             filters: Filters::default(),
+            name_rules: WrittenRules::default(),
             blocked: BlockedAddresses::load(&config.state_dir),
             cluster: Cluster::load(&config.state_dir),
             shared,

@@ -14,9 +14,24 @@ use crate::segments::{Endpoint, Segment};
 /// How the names of one instance differ from the aliases of its group. All are in lower case.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceNames {
+    /// The first one is its host name.
     pub own: Vec<String>,
     /// An alias of the group that stands for another instance.
     pub excluded: Option<String>,
+}
+
+/// The addresses of an instance that does not have the address of its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OwnView {
+    pub named: Ipv4Addr,
+    pub own: Ipv4Addr,
+}
+
+impl OwnView {
+    /// An instance resolves its own names to its own address, because a server may bind to them.
+    pub fn resolve(view: Option<Self>, address: Ipv4Addr) -> Ipv4Addr {
+        view.filter(|view| view.named == address).map_or(address, |view| view.own)
+    }
 }
 
 /// All names that the node knows.
@@ -29,25 +44,28 @@ pub struct Directory<'a> {
 
 impl Directory<'_> {
     /// The lines of the file for `asker`, which is an instance of `group`.
-    pub fn text(&self, asker: &Endpoint<'_>, group: &str, peers: &[Peer]) -> String {
+    pub fn text(&self, asker: &Endpoint<'_>, group: &str, view: Option<OwnView>, peers: &[Peer]) -> String {
         let known_as: BTreeMap<Ipv4Addr, Ipv4Addr> = peers.iter().map(|peer| (peer.address, peer.fixed.unwrap_or(peer.address))).collect();
         let mut visible = Vec::new();
         let mut ipv6 = BTreeMap::new();
         for name in &self.local {
-            let Some((address, owner)) = known_as.get(&name.address).zip(self.endpoints.get(&name.address)) else { continue };
+            let instance = name.instance.unwrap_or(name.address);
+            let Some(owner) = self.endpoints.get(&instance).filter(|owner| known_as.contains_key(&owner.address)) else { continue };
+            let named = OwnView::resolve(view, name.address);
+            let address = *known_as.get(&named).unwrap_or(&named);
             let networks: Vec<&str> = owner.segments.iter().map(|segment| segment.name.as_str()).collect();
             let listing = owner.segments.iter().filter(|segment| segment.aliases.iter().any(|alias| alias == name.alias));
             let scopes: Vec<&str> = listing.map(|segment| segment.name.as_str()).collect();
             for form in forms(name.alias, asker.segments, &networks, &scopes) {
-                visible.push((form, *address, name));
+                visible.push((form, address, name));
             }
-            ipv6.entry(*address).or_insert_with(|| asker.ipv6_of(owner, self.bridge));
+            ipv6.entry(address).or_insert_with(|| asker.ipv6_of(self.endpoints.get(&named).unwrap_or(owner), self.bridge));
         }
         let local = visible.iter().map(|(form, address, name)| LocalName {
             job: name.job,
             alias: form.as_str(),
             address: *address,
-            is_vacant: name.is_vacant,
+            instance: name.instance,
         });
         let reachable = self.remote.iter().filter(|other| other.is_peer_of(asker.job, asker.segments));
         let remote: Vec<RemoteGroup> = reachable.map(|other| as_seen_from(other, asker.segments)).collect();

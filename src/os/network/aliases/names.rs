@@ -9,14 +9,18 @@ use std::sync::Arc;
 use super::{Aliases, DIRECTORY, RECORDS, file, name_files};
 use crate::error::{Attempt as _, NetworkError};
 use crate::lease::write_atomically;
-use crate::remote_groups::{self, LocalName};
-use crate::visible_names::Directory;
+use crate::remote_groups;
+use crate::visible_names::{Directory, OwnView};
 
 impl Aliases {
-    pub fn names_of_job(&self, job: &str) -> Vec<(String, Ipv4Addr)> {
-        let (own, used) = self.jobs.get(job).map(|record| (record.names(), record.used())).unwrap_or_default();
-        let local =
-            own.iter().map(|(alias, address)| LocalName { job, alias, address: *address, is_vacant: !used.contains(address) }).collect();
+    /// The names of its job, as this network resolves them.
+    pub fn names_of_job(&self, job: &str, network: &str) -> Vec<(String, Ipv4Addr)> {
+        let Some(record) = self.jobs.get(job) else { return Vec::new() };
+        let view = record.own_view(network);
+        let mut local = record.names(job);
+        for name in &mut local {
+            name.address = OwnView::resolve(view, name.address);
+        }
         remote_groups::names(job, "", local, self.remote.iter().filter(|group| group.job == job))
     }
 
@@ -31,18 +35,19 @@ impl Aliases {
         };
         let mut texts: BTreeMap<String, Arc<str>> = BTreeMap::new();
         for (job, record) in self.jobs.iter().filter(|(job, _)| self.changed.contains(*job)) {
-            let text = text(self.names_of_job(job));
-            texts.extend(record.networks.keys().map(|network| (network.clone(), Arc::clone(&text))));
+            let mut known = BTreeMap::new();
+            for network in record.networks.keys() {
+                let shared = known.entry(record.own_view(network)).or_insert_with(|| text(self.names_of_job(job, network)));
+                texts.insert(network.clone(), Arc::clone(shared));
+            }
         }
         let filters = self.filters();
-        let all: Vec<_> =
-            self.jobs.iter().filter(|_| !filters.is_empty()).map(|(job, record)| (job, record.names(), record.used())).collect();
         let mut directory = Directory { local: Vec::new(), endpoints: BTreeMap::new(), remote: &self.remote, bridge: self.bridge };
-        for (job, names, used) in &all {
-            for (alias, address) in names {
-                directory.local.push(LocalName { job, alias, address: *address, is_vacant: !used.contains(address) });
+        if !filters.is_empty() {
+            for (job, record) in &self.jobs {
+                directory.local.extend(record.names(job));
+                directory.endpoints.extend(record.endpoints(job).map(|endpoint| (endpoint.address, endpoint)));
             }
-            directory.endpoints.extend(self.jobs[*job].endpoints(job).map(|endpoint| (endpoint.address, endpoint)));
         }
         for (job, record) in &self.jobs {
             // Only in a job on several nodes do the names depend on the own group.
@@ -51,8 +56,9 @@ impl Aliases {
             for (network, (segments, _)) in &record.separated {
                 let Some((filter, (own, _))) = filters.get(network).zip(record.networks.get(network)) else { continue };
                 let Some(asker) = record.endpoint(job, network) else { continue };
-                let entry = known.entry((segments, is_spread.then_some(own)));
-                let shared = entry.or_insert_with(|| Arc::<str>::from(directory.text(&asker, own, &filter.peers)));
+                let view = record.own_view(network);
+                let entry = known.entry((segments, is_spread.then_some(own), view));
+                let shared = entry.or_insert_with(|| Arc::<str>::from(directory.text(&asker, own, view, &filter.peers)));
                 texts.insert(network.clone(), Arc::clone(shared));
             }
         }

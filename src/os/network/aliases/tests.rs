@@ -15,6 +15,7 @@ fn replica(index: u32) -> Member {
         index,
         separation: Separation { segments, ..Separation::default() },
         free_groups: BTreeSet::new(),
+        is_replacement: false,
     }
 }
 
@@ -40,7 +41,7 @@ fn one_write_for_several_joins_gives_the_same_files() {
         let subnet = Pool::Bridge("10.0.0.0/24".parse().unwrap());
         let mut leases = Leases::load(directory.path()).unwrap();
         for (index, network) in [(0, "a"), (1, "b"), (2, "c")] {
-            leases.join(network, &replica(index), false, subnet).unwrap();
+            leases.join(network, &replica(index), subnet).unwrap();
             assert!(!file(directory.path(), network).exists());
             if publishes_each {
                 leases.aliases.publish().unwrap();
@@ -59,7 +60,7 @@ fn a_failed_write_stops_only_members_and_is_repeated() {
     let mut leases = Leases::load(directory.path()).unwrap();
     let obstacle = directory.path().join(DIRECTORY);
     fs::write(&obstacle, "").unwrap();
-    leases.join("member", &replica(0), false, subnet).unwrap();
+    leases.join("member", &replica(0), subnet).unwrap();
     leases.assign("member", &[], "", subnet).unwrap_err();
     leases.assign("stranger", &[], "", subnet).unwrap();
     fs::remove_file(&obstacle).unwrap();
@@ -93,7 +94,7 @@ fn the_address_of_a_replica_leads_to_its_group_until_the_replica_is_back_and_rea
     records.set_remote_groups(&[remote("web")]).unwrap();
     records.join("back", &replica(1), former);
     assert!(is_redirected(&records));
-    assert!(records.set_ready("back", true));
+    assert!(records.set_readiness("back", Readiness::Ready));
     records.publish().unwrap();
     assert!(!is_redirected(&records));
 }
@@ -112,6 +113,7 @@ fn an_instance_keeps_its_name_beside_a_version_without_its_group() {
             index: 0,
             separation: Default::default(),
             free_groups: BTreeSet::new(),
+            is_replacement: false,
         };
         records.join(group, &member, Ipv4Addr::new(10, 0, 0, version));
     }
@@ -119,7 +121,7 @@ fn an_instance_keeps_its_name_beside_a_version_without_its_group() {
     records.leave("pg");
     records.publish().unwrap();
     assert_eq!(names(), "10.0.0.1 db\n");
-    assert!(records.set_ready("sql", true));
+    assert!(records.set_readiness("sql", Readiness::Ready));
     records.publish().unwrap();
     assert_eq!(names(), "10.0.0.3 db\n10.0.0.1 db\n");
     records.leave("sql");
@@ -128,11 +130,11 @@ fn an_instance_keeps_its_name_beside_a_version_without_its_group() {
 }
 
 #[test]
-fn an_instance_has_its_address_before_its_start_and_after_its_replacement() {
+fn a_name_has_its_address_before_the_first_instance_and_after_each_replacement() {
     let directory = tempfile::tempdir().unwrap();
     let subnet = Pool::Bridge("10.0.0.0/24".parse().unwrap());
     let aliases = BTreeMap::from(["db", "web"].map(|group| (group.to_owned(), vec![group.to_owned()])));
-    let start = |leases: &mut Leases, network: &str, group: &str, may_move: bool| {
+    let start = |leases: &mut Leases, network: &str, group: &str| {
         let member = Member {
             job: "shop".to_owned(),
             version: 1,
@@ -141,24 +143,27 @@ fn an_instance_has_its_address_before_its_start_and_after_its_replacement() {
             index: 0,
             separation: Default::default(),
             free_groups: BTreeSet::new(),
+            is_replacement: false,
         };
-        leases.join(network, &member, may_move, subnet).unwrap()?;
-        Some(leases.assign(network, &[], "", subnet).unwrap().address.octets()[3])
+        leases.join(network, &member, subnet).unwrap();
+        leases.assign(network, &[], "", subnet).unwrap().address.octets()[3]
     };
     let names = || fs::read_to_string(file(directory.path(), "web1")).unwrap();
     let mut leases = Leases::load(directory.path()).unwrap();
-    assert_eq!(start(&mut leases, "web1", "web", false), Some(2));
+    assert_eq!(start(&mut leases, "web1", "web"), 2);
     assert_eq!(names(), "10.0.0.3 db\n10.0.0.2 web\n");
     assert_eq!(leases.assign("stranger", &[], "", subnet).unwrap().address.octets()[3], 4);
-    assert_eq!(start(&mut leases, "db1", "db", false), Some(3));
-    assert_eq!(start(&mut leases, "db2", "db", false), None, "the predecessor has the address");
+    assert_eq!(start(&mut leases, "db1", "db"), 3);
     leases.release("db1").unwrap();
     let mut leases = Leases::load(directory.path()).unwrap();
-    assert_eq!(start(&mut leases, "db2", "db", false), Some(3));
-    assert_eq!(start(&mut leases, "canary", "db", true), Some(5));
+    assert_eq!(start(&mut leases, "db2", "db"), 3);
+    assert_eq!(start(&mut leases, "canary", "db"), 5);
+    assert_eq!(names(), "10.0.0.3 db\n10.0.0.2 web\n");
     leases.release("db2").unwrap();
     leases.aliases.publish().unwrap();
-    assert_eq!(names(), "10.0.0.5 db\n10.0.0.2 web\n");
+    assert_eq!(names(), "10.0.0.3 db\n10.0.0.2 web\n");
+    let own_names = fs::read_to_string(file(directory.path(), "canary")).unwrap();
+    assert_eq!(own_names, "10.0.0.5 db\n10.0.0.2 web\n", "a server may bind to its own name");
     ["web1", "canary"].iter().for_each(|network| leases.release(network).unwrap());
     leases.aliases.publish().unwrap();
     assert_eq!(Aliases::load(directory.path(), &|_| true).unwrap().addresses().count(), 0);
@@ -172,15 +177,28 @@ fn one_write_for_several_changes_of_readiness_gives_the_same_files() {
         for (index, network) in [(0u8, "a"), (1, "b"), (2, "c")] {
             records.join(network, &replica(index.into()), Ipv4Addr::new(10, 0, 0, 2 + index));
         }
-        for (network, is_ready) in [("a", true), ("b", true), ("a", false)] {
-            assert!(records.set_ready(network, is_ready));
+        for (network, readiness) in [("a", Readiness::Ready), ("b", Readiness::Ready), ("a", Readiness::Open)] {
+            assert!(records.set_readiness(network, readiness));
             if publishes_each {
                 records.publish().unwrap();
             }
         }
-        assert!(!records.set_ready("b", true));
+        assert!(!records.set_readiness("b", Readiness::Ready));
         records.publish().unwrap();
         ["a", "b", "c", RECORDS].map(|name| fs::read_to_string(file(directory.path(), name)).unwrap())
     };
     assert_eq!(files(false), files(true));
+}
+
+#[test]
+fn the_addresses_of_an_ended_job_are_the_last_to_be_given_away() {
+    let directory = tempfile::tempdir().unwrap();
+    let subnet = Pool::Bridge("10.0.0.0/29".parse().unwrap());
+    let mut leases = Leases::load(directory.path()).unwrap();
+    let proxy = Member { job: "proxy".to_owned(), aliases: BTreeMap::new(), ..replica(0) };
+    leases.join("proxy", &proxy, subnet).unwrap();
+    leases.join("web", &replica(0), subnet).unwrap();
+    leases.release("web").unwrap();
+    let mut assign = |alloc: &str| leases.assign(alloc, &[], "", subnet).map(|lease| lease.address.octets()[3]).ok();
+    assert_eq!(["a", "b", "c", "d", "e"].map(&mut assign), [Some(5), Some(6), Some(3), Some(4), None]);
 }

@@ -29,8 +29,8 @@ pub use conntrack::{Flow, forget_udp};
 pub use link::{Link, LinkKind, VethPeer, VethRole};
 pub use monitor::{AddressMonitor, Change, Monitor};
 pub use nftables::{
-    OpenPort, Peer, PeerFilter, Protocol, Redirect, SubnetRules, replace_peer_filter, replace_redirects, replace_subnet_rules,
-    set_connected,
+    Forwards, Hold, HoldKind, OpenPort, Peer, PeerFilter, Protocol, Redirect, SubnetRules, replace_forwards, replace_holds,
+    replace_peer_filter, replace_redirects, replace_subnet_rules, set_connected,
 };
 pub use route::Route;
 pub use routing_rule::{RoutingRule, RuleAction};

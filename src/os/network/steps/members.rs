@@ -6,30 +6,27 @@ use std::net::Ipv4Addr;
 use ipnet::IpNet;
 
 use super::{Node, pool};
-use crate::aliases::Member;
+use crate::aliases::{Member, Readiness};
 use crate::attach::port_name;
 use crate::error::NetworkError;
 use crate::lease::Lease;
 use crate::mac::Mac;
 use crate::netlink::OpenPort;
 use crate::subnets;
+use pannier_util::clock::Timestamp;
 
 impl Node {
     /// See [`Leases::join`](crate::lease::Leases::join).
-    pub fn join(&mut self, alloc: &str, member: &Member, may_move: bool) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
+    pub fn join(&mut self, alloc: &str, member: &Member) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
         let job = if member.free_groups.contains(&member.group) { None } else { Some(member.job.as_str()) };
         let pool = pool(&self.config, self.cluster.as_ref(), self.leases.address_near(alloc, job))?;
         if self.leases.address_near(alloc, None).is_none() {
             let mut reserved = vec![IpNet::V4(self.config.subnet)];
             reserved.extend(self.config.subnet_v6.map(IpNet::V6));
             reserved.extend(self.cluster.as_ref().map(|cluster| IpNet::V4(cluster.settings.range)));
-            match subnets::check(member, &self.leases.aliases, &reserved) {
-                // The predecessor may still have it.
-                Err(NetworkError::MacInUse(_)) if !may_move => return Ok(None),
-                result => result?,
-            }
+            subnets::check(member, &self.leases.aliases, &reserved)?;
         }
-        self.leases.join(alloc, member, may_move, pool)
+        self.leases.join(alloc, member, pool)
     }
 
     pub fn subnet_address(&self, alloc: &str) -> Result<Option<Ipv4Addr>, NetworkError> {
@@ -56,6 +53,7 @@ impl Node {
     pub(super) fn separate(&mut self, required: Option<&str>) -> Result<(), NetworkError> {
         if let Some(alloc) = required {
             self.filters.forget(alloc);
+            self.name_rules.forget(alloc);
         }
         let node: Vec<Ipv4Addr> = self.cluster.iter().map(|cluster| cluster.settings.address).chain([self.config.gateway()]).collect();
         self.route_subnets();
@@ -79,7 +77,12 @@ impl Node {
                 tracing::warn!(alloc, %error, "the peers of an allocation are out of date");
             }
         }
+        self.write_name_rules();
         result
+    }
+
+    fn write_name_rules(&mut self) {
+        self.name_rules.apply(self.leases.aliases.name_rules(Timestamp::now()), &self.config.state_dir);
     }
 
     /// See [`Leases::map_to`](crate::lease::Leases::map_to). Returns the addresses by network.
@@ -103,16 +106,18 @@ impl Node {
         self.separate(None).and(stored)
     }
 
-    /// Sets whether each of these networks is ready. This takes hardly longer than for one.
-    pub fn set_ready(&mut self, networks: &BTreeMap<String, bool>) -> Result<(), NetworkError> {
+    /// Sets the readiness of each of these networks. This takes hardly longer than for one.
+    pub fn set_readiness(&mut self, networks: &BTreeMap<String, Readiness>) -> Result<(), NetworkError> {
         let mut has_changed = false;
-        for (network, is_ready) in networks {
-            has_changed |= self.leases.aliases.set_ready(network, *is_ready);
+        for (network, readiness) in networks {
+            has_changed |= self.leases.aliases.set_readiness(network, *readiness);
         }
         if has_changed {
+            // Traffic comes before the files, which a full disk may refuse.
+            self.write_name_rules();
             self.leases.aliases.publish()?;
         }
-        let is_any_ready = networks.values().any(|is_ready| *is_ready);
+        let is_any_ready = networks.values().any(|readiness| *readiness == Readiness::Ready);
         if is_any_ready && self.leases.aliases.knows_remote { self.separate(None) } else { Ok(()) }
     }
 }

@@ -117,8 +117,9 @@ pub fn configure(rules: &SubnetRules, former: &SubnetRules) -> io::Result<()> {
         }
         netlink.add_address(link, IpNet::V6(*address))?;
     }
-    // The neighbours are permanent, because another network on the bridge may have the same addresses.
-    for (address, mac) in &rules.peers_v6 {
+    // The neighbours are permanent, because another network on the bridge may have the same addresses. A fixed address belongs to the
+    // first of its endpoints, because those of instances come before those that are only reserved.
+    for (address, mac) in rules.peers_v6.iter().rev() {
         netlink.set_neighbour(link, IpAddr::V6(*address), *mac)?;
     }
     Ok(())

@@ -10,9 +10,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::handle::{AllocMessage, TaskReport};
 use super::runner::AllocRunner;
+use crate::task_runner::machine::TaskMachine;
 use crate::task_runner::policy::has_replicas;
 use pannier_model::{AllocId, NodeId, TaskGroup};
-use pannier_network::{has_clients_at, has_clients_in};
+use pannier_network::{Readiness, has_clients_at, has_clients_in};
 use pannier_rpc::{LinkError, NodeLink};
 use pannier_util::blocking;
 
@@ -63,9 +64,19 @@ impl AllocRunner {
         let Some(group) = self.group().filter(|group| group.aliases().next().is_some()) else { return };
         let runs = |name| self.tasks.slots.get(name).is_some_and(|slot| slot.machine.is_running());
         let is_ready = group.main_tasks().all(|task| runs(&task.name)) && self.checks.satisfied_since().is_some();
-        if self.has_aliases.replace(is_ready) != Some(is_ready) {
+        let machines = || self.tasks.slots.values().map(|slot| &slot.machine);
+        let readiness = if is_ready {
+            Readiness::Ready
+        } else if machines().any(|machine| machine.takes_signals() && !machine.is_draining()) {
+            Readiness::Open
+        } else if machines().any(TaskMachine::is_draining) {
+            Readiness::Draining
+        } else {
+            Readiness::Closed
+        };
+        if self.readiness.replace(readiness) != Some(readiness) {
             for network in self.networks() {
-                self.shared.networks.set_ready(network.alloc, is_ready).await;
+                self.shared.networks.set_readiness(network.alloc, readiness).await;
             }
         }
     }

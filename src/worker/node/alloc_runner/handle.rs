@@ -173,6 +173,8 @@ impl AllocView {
 pub struct AllocRunnerHandle {
     pub(super) messages: mpsc::UnboundedSender<AllocMessage>,
     pub(super) view: watch::Receiver<Arc<AllocView>>,
+    /// Locked while the runner removes the allocation's networks.
+    pub(super) network_removal: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl AllocRunnerHandle {
@@ -193,6 +195,12 @@ impl AllocRunnerHandle {
     /// Resolves when all tasks have ended.
     pub async fn over(&mut self) {
         let _ = self.view.wait_for(|view| view.over).await;
+    }
+
+    /// Resolves when all tasks have ended, and their networks are removed.
+    pub async fn released(&mut self) {
+        self.over().await;
+        drop(self.network_removal.lock().await);
     }
 
     /// Resolves when the runner's loop has ended.

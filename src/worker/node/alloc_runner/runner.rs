@@ -88,12 +88,14 @@ pub struct AllocRunner {
     pub(super) schedule: ScheduleTimer,
     /// The turn to restart for a changed template.
     pub(super) turn: Option<Turn>,
-    /// Whether the aliases of its group lead to it. `None`: as an earlier agent has left them.
-    pub(super) has_aliases: Option<bool>,
+    /// How the aliases of its group lead to it. `None`: as an earlier agent has left them.
+    pub(super) readiness: Option<pannier_network::Readiness>,
     /// What the networks were last told; see [`Self::update_connection`].
     pub(super) is_connected: Option<bool>,
     /// The networks are removed as soon as all tasks have ended.
     are_networks_removed: bool,
+    /// See [`AllocRunnerHandle::released`](super::handle::AllocRunnerHandle::released).
+    network_removal: Arc<tokio::sync::Mutex<()>>,
     is_disk_exceeded: bool,
     disk_used: Option<MebiBytes>,
     /// See [`LaunchRequest`](crate::task_runner::launch::LaunchRequest).
@@ -351,7 +353,12 @@ impl AllocRunner {
         let names: BTreeSet<String> = self.all_networks().into_iter().map(|request| request.alloc).collect();
         if !names.is_empty() {
             let shared = Arc::clone(&self.shared);
-            self.work.spawn(async move { shared.networks.remove(&names).await });
+            // The lock is free, because the end has not been published yet.
+            let removal = Arc::clone(&self.network_removal).try_lock_owned();
+            self.work.spawn(async move {
+                shared.networks.remove(&names).await;
+                drop(removal);
+            });
         }
     }
 

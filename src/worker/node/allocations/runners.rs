@@ -285,8 +285,8 @@ impl Runners {
             .filter(|old| has_disk(old) || has_data(old) || was_restarted(old))
             .filter_map(|old| self.get(old.id))
             .collect();
-        let has_address = |old: &&Arc<Allocation>| crate::network::network_aliases::takes_address(&view.assignment.job, allocation, old);
-        let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
+        let has_name = |old: &&Arc<Allocation>| crate::network::network_aliases::starts_after(&view.assignment.job, allocation, old);
+        let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_name)?.id));
         let views = || self.ids().into_iter().filter_map(|id| self.view(id));
         for older in anonymous_volumes::replaced_by_canary(&view.assignment, views) {
             handle.send(AllocMessage::RunsBeside(older));
@@ -329,7 +329,7 @@ impl Runners {
         let runners = Arc::clone(self);
         self.spawn_work(async move {
             for mut predecessor in predecessor.into_iter().chain(kept).chain(ending) {
-                predecessor.over().await;
+                predecessor.released().await;
             }
             if let Some(donor) = anonymous_volumes::donor(&shared.config, &earlier) {
                 handle.send(AllocMessage::InheritVolumes(donor));

@@ -29,15 +29,15 @@ use pannier_model::node::{CLUSTER_NETWORK, NETWORK_PROBLEM};
 use pannier_model::{AllocId, Node, NodeId, Task, TaskGroup, Text};
 use pannier_network::{
     AllocNetwork, BridgeNetwork, ClosedPort, Guest, GuestRequest, Mode, NetworkConfig, NetworkError, NetworkManager, NetworkRequest,
-    NftSupport, TaskPort, watch_task_ports, write_hosts, write_resolv_conf,
+    NftSupport, Readiness, TaskPort, watch_task_ports, write_hosts, write_resolv_conf,
 };
 use pannier_rpc::{Assignment, NodeLink};
 use pannier_runtime::driver::GuestNetwork;
 
-/// The network of a predecessor is removed a moment after its end. Its successor waits at most this long for its address or ports.
-const ADDRESS_PATIENCE: Duration = Duration::from_secs(5);
+/// The network of a predecessor is removed a moment after its end. Its successor waits at most this long for its ports and MAC address.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-const PORT_RETRY: Duration = Duration::from_millis(20);
+const RELEASE_RETRY: Duration = Duration::from_millis(20);
 
 /// The length limit of a label in DNS.
 const LABEL_LENGTH: usize = 63;
@@ -218,11 +218,10 @@ impl AllocNetworks {
         let mut aliases = Vec::new();
         let mut subnet_address = None;
         if let Some(member) = network_aliases::member(assignment).filter(|_| plan.request.mode == Mode::Bridge) {
-            let waits = !assignment.allocation.is_canary() && member.aliases.contains_key(&member.group);
-            aliases = self.manager.join(&plan.request.alloc, &member, if waits { ADDRESS_PATIENCE } else { Duration::ZERO }).await?;
+            aliases = retry_while_in_use(|| self.manager.join(name, &member)).await?;
             subnet_address = self.manager.subnet_address(name.clone()).await?;
         }
-        let made = self.create(&plan.request).await?;
+        let made = retry_while_in_use(|| self.manager.create(&plan.request)).await?;
         match made.cluster_address {
             Some(address) => self.cluster.add(&plan, address, assignment).await,
             None => self.cluster.add_outside(name).await,
@@ -288,16 +287,6 @@ impl AllocNetworks {
         self.files.join(network).join(format!("port-{host_port}"))
     }
 
-    async fn create(&self, request: &NetworkRequest) -> Result<AllocNetwork, NetworkError> {
-        let deadline = Instant::now() + ADDRESS_PATIENCE;
-        loop {
-            match self.manager.create(request).await {
-                Err(NetworkError::PortPublished { .. }) if Instant::now() < deadline => sleep(PORT_RETRY).await,
-                result => return result,
-            }
-        }
-    }
-
     /// Connects a virtual machine to its allocation's network. `None`: the allocation has no bridge network.
     pub async fn connect_guest(
         &self,
@@ -353,9 +342,9 @@ impl AllocNetworks {
         }
     }
 
-    /// See [`NetworkManager::set_ready`].
-    pub async fn set_ready(&self, name: String, is_ready: bool) {
-        if let Err(error) = self.manager.set_ready(name, is_ready).await {
+    /// See [`NetworkManager::set_readiness`].
+    pub async fn set_readiness(&self, name: String, readiness: Readiness) {
+        if let Err(error) = self.manager.set_readiness(name, readiness).await {
             tracing::warn!(%error, "aliases may lead to an instance that is not ready");
         }
     }
@@ -389,6 +378,17 @@ impl AllocNetworks {
                 self.detach(&entry.file_name().to_string_lossy()).await;
                 remove_files(&entry.path());
             }
+        }
+    }
+}
+
+/// Repeats `attempt` while another network has a port or the MAC address that it needs.
+async fn retry_while_in_use<T, F: Future<Output = Result<T, NetworkError>>>(attempt: impl Fn() -> F) -> Result<T, NetworkError> {
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
+    loop {
+        match attempt().await {
+            Err(NetworkError::PortPublished { .. } | NetworkError::MacInUse(_)) if Instant::now() < deadline => sleep(RELEASE_RETRY).await,
+            result => return result,
         }
     }
 }

@@ -21,7 +21,16 @@ pub fn member(assignment: &Assignment) -> Option<Member> {
         let own = format!("{}/{group}", job.key.id);
         separation.segments = separation.segments.remove(&group).map(|segments| (own.clone(), segments)).into_iter().collect();
         let job = format!("{}/{other}", job.key.namespace);
-        return Some(Member { job, version: 0, aliases: BTreeMap::new(), group: own, index: allocation.index, separation, free_groups });
+        return Some(Member {
+            job,
+            version: 0,
+            aliases: BTreeMap::new(),
+            group: own,
+            index: allocation.index,
+            separation,
+            free_groups,
+            is_replacement: false,
+        });
     }
     (!aliases.is_empty() || !separation.segments.is_empty()).then(|| Member {
         job: format!("{}/{}", job.key.namespace, job.key.id),
@@ -31,6 +40,7 @@ pub fn member(assignment: &Assignment) -> Option<Member> {
         index: allocation.index,
         separation,
         free_groups,
+        is_replacement: allocation.history.previous.is_some(),
     })
 }
 
@@ -127,8 +137,8 @@ pub fn protocol(group: &TaskGroup, port: &AssignedPort) -> Option<Protocol> {
     })
 }
 
-/// Whether `new` gets the address of `old`, so that it has to wait for its end.
-pub fn takes_address(job: &Job, new: &Allocation, old: &Allocation) -> bool {
+/// Whether `new` starts only after `old` has ended. Of the instances with one name, only a canary runs beside another.
+pub fn starts_after(job: &Job, new: &Allocation, old: &Allocation) -> bool {
     let is_same_instance = (&new.job.key, &new.group, new.index) == (&old.job.key, &old.group, old.index);
     is_same_instance && new.id != old.id && !new.is_canary() && job.group(&new.group).is_some_and(|group| group.aliases().next().is_some())
 }

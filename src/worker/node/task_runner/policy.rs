@@ -57,10 +57,7 @@ impl TaskPolicy {
         let routed = group.ingresses().filter(|routed| !task.is_sidecar() || routed.task.is_some_and(|owner| owner.name == task.name));
         let has_clients = match task.is_sidecar() {
             true => task.services.iter().any(|service| !service.port_label.is_empty()),
-            false => {
-                group.all_services().any(|service| !service.port_label.is_empty())
-                    || (group.aliases().next().is_some() && has_replicas(job, group))
-            }
+            false => group.all_services().any(|service| !service.port_label.is_empty()) || group.aliases().next().is_some(),
         };
         Self {
             longest_pause: if job.project().is_some() { PROJECT_PAUSE.max(restart.delay) } else { Duration::MAX },

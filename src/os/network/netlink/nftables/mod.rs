@@ -2,12 +2,14 @@
 //! saves a process for each allocation, and works without the program `nft`.
 
 mod disconnection;
+mod forwards;
+mod holds;
 mod peers;
 mod redirects;
 mod subnets;
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 use ipnet::Ipv4Net;
@@ -15,6 +17,8 @@ use nix::sys::socket::SockProtocol;
 use serde::{Deserialize, Serialize};
 
 pub use self::disconnection::set_connected;
+pub use self::forwards::{Forwards, replace_forwards};
+pub use self::holds::{Hold, HoldKind, replace_holds};
 pub use self::peers::{OpenPort, Peer, PeerFilter, replace_peer_filter};
 pub use self::redirects::{Redirect, replace_redirects};
 pub use self::subnets::{SubnetRules, replace_subnet_rules};
@@ -65,7 +69,12 @@ const NAT_PORT_REGISTER: u16 = 5;
 /// Where a field is in a packet: header, offset and length.
 const SOURCE_ADDRESS: [i32; 3] = [libc::NFT_PAYLOAD_NETWORK_HEADER, 12, 4];
 const DESTINATION_ADDRESS: [i32; 3] = [libc::NFT_PAYLOAD_NETWORK_HEADER, 16, 4];
+const DESTINATION_ADDRESS_V6: [i32; 3] = [libc::NFT_PAYLOAD_NETWORK_HEADER, 24, 16];
 const DESTINATION_PORT: [i32; 3] = [libc::NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2];
+const TCP_FLAGS: [i32; 3] = [libc::NFT_PAYLOAD_TRANSPORT_HEADER, 13, 1];
+
+/// The flags of a connection's first packet: SYN alone, or with the two flags that ask for congestion notification.
+const TCP_OPENING_FLAGS: [u8; 2] = [0x02, 0xc2];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Protocol {
@@ -100,8 +109,7 @@ impl Table {
     /// Replaces the table in the calling thread's namespace, as a whole or not at all. Without `content`, there is none afterwards.
     fn replace(self, content: Vec<Message>) -> io::Result<()> {
         let mut connection = Connection::open(SockProtocol::NetlinkNetFilter)?;
-        let question = Message::new(GET_TABLE, REQUEST | libc::NLM_F_ACK, &[self.family, 0, 0, 0]).text(TABLE_NAME, self.name);
-        let is_new = connection.exchange(question, |_| ()).is_err_and(|error| error.raw_os_error() == Some(libc::ENOENT));
+        let is_new = connection.exchange(self.question(), |_| ()).is_err_and(|error| error.raw_os_error() == Some(libc::ENOENT));
         if is_new && content.is_empty() {
             return Ok(());
         }
@@ -114,6 +122,15 @@ impl Table {
         // started, this one closes it.
         let _ = std::thread::Builder::new().name("netlink-close".to_owned()).spawn(move || drop(connection));
         result
+    }
+
+    /// Whether the calling thread's namespace has the table. A kernel without nftables has none.
+    fn exists(self) -> bool {
+        Connection::open(SockProtocol::NetlinkNetFilter).is_ok_and(|mut connection| connection.exchange(self.question(), |_| ()).is_ok())
+    }
+
+    fn question(self) -> Message {
+        Message::new(GET_TABLE, REQUEST | libc::NLM_F_ACK, &[self.family, 0, 0, 0]).text(TABLE_NAME, self.name)
     }
 
     fn message(self, kind: u16) -> Message {
@@ -143,6 +160,11 @@ fn expression(list: Message, name: &str, data: impl FnOnce(Message) -> Message) 
 /// Loads a property of the packet into the first register.
 fn meta(list: Message, key: i32) -> Message {
     expression(list, "meta", |data| numbers(data, &[(REGISTER, libc::NFT_REG_1), (META_KEY, key)]))
+}
+
+/// Loads the state of the packet's connection into the first register.
+fn connection_state(list: Message) -> Message {
+    expression(list, "ct", |data| numbers(data, &[(REGISTER, libc::NFT_REG_1), (CONNECTION_KEY, libc::NFT_CT_STATE)]))
 }
 
 /// Loads bytes of the packet into the first register.
@@ -187,15 +209,23 @@ fn on_interface(list: Message, key: i32, name: &str) -> Message {
     equals(meta(list, key), &[name.as_bytes(), &[0]].concat())
 }
 
+fn is_tcp(list: Message) -> Message {
+    equals(meta(list, libc::NFT_META_L4PROTO), &[Protocol::Tcp.number()])
+}
+
 fn to_port(list: Message, protocol: Protocol, port: u16) -> Message {
     let list = equals(meta(list, libc::NFT_META_L4PROTO), &[protocol.number()]);
     equals(payload(list, DESTINATION_PORT), &port.to_be_bytes())
 }
 
 /// `kind` selects the source or the destination.
-fn translate(list: Message, kind: i32, address: Ipv4Addr, port: Option<u16>) -> Message {
-    let mut list = immediate(list, libc::NFT_REG_1, |value| value.attribute(DATA_VALUE, &address.octets()));
-    let mut attributes = vec![(NAT_TYPE, kind), (NAT_FAMILY, IPV4.into()), (NAT_ADDRESS_REGISTER, libc::NFT_REG_1)];
+fn translate(list: Message, kind: i32, address: impl Into<IpAddr>, port: Option<u16>) -> Message {
+    let (family, octets) = match address.into() {
+        IpAddr::V4(address) => (IPV4, address.octets().to_vec()),
+        IpAddr::V6(address) => (IPV6, address.octets().to_vec()),
+    };
+    let mut list = immediate(list, libc::NFT_REG_1, |value| value.attribute(DATA_VALUE, &octets));
+    let mut attributes = vec![(NAT_TYPE, kind), (NAT_FAMILY, family.into()), (NAT_ADDRESS_REGISTER, libc::NFT_REG_1)];
     if let Some(port) = port {
         list = immediate(list, libc::NFT_REG_2, |value| value.attribute(DATA_VALUE, &port.to_be_bytes()));
         attributes.push((NAT_PORT_REGISTER, libc::NFT_REG_2));

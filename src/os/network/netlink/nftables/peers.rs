@@ -10,8 +10,8 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CONNECTION_KEY, DESTINATION_ADDRESS, IPV4, IPV6, Message, Protocol, REGISTER, SOURCE_ADDRESS, SubnetRules, Table, equals, expression,
-    has_address, in_range, is_between, meta, numbers, on_interface, payload, to_port, translate, verdict,
+    DESTINATION_ADDRESS, DESTINATION_ADDRESS_V6, IPV4, IPV6, Message, Protocol, SOURCE_ADDRESS, SubnetRules, Table, connection_state,
+    equals, has_address, in_range, is_between, meta, on_interface, payload, to_port, translate, verdict,
 };
 
 const TABLE: Table = Table { family: IPV4, name: "pannier-peers" };
@@ -23,7 +23,6 @@ const ICMP_V6: u8 = 58;
 const ICMP_TYPE: [i32; 3] = [libc::NFT_PAYLOAD_TRANSPORT_HEADER, 0, 1];
 const ECHO_REQUEST_V6: u8 = 128;
 const SOURCE_MAC: [i32; 3] = [libc::NFT_PAYLOAD_LL_HEADER, 6, 6];
-const DESTINATION_ADDRESS_V6: [i32; 3] = [libc::NFT_PAYLOAD_NETWORK_HEADER, 24, 16];
 
 /// A port inside an allocation that everybody may reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,11 +148,6 @@ fn translations(filter: &PeerFilter) -> Vec<Message> {
 
 fn accept(table: Table, chain: &str, condition: impl FnOnce(Message) -> Message) -> Message {
     table.rule(chain, |list| verdict(condition(list), libc::NF_ACCEPT))
-}
-
-/// Loads the state of the packet's connection into the first register.
-fn connection_state(list: Message) -> Message {
-    expression(list, "ct", |data| numbers(data, &[(REGISTER, libc::NFT_REG_1), (CONNECTION_KEY, libc::NFT_CT_STATE)]))
 }
 
 #[cfg(test)]

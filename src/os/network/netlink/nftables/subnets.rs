@@ -7,8 +7,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use super::{
-    DESTINATION_ADDRESS, IPV4, Message, Protocol, SOURCE_ADDRESS, Table, equals, expression, has_address, meta, numbers, on_interface,
-    translate, verdict,
+    DESTINATION_ADDRESS, IPV4, Message, SOURCE_ADDRESS, Table, equals, expression, has_address, is_tcp, numbers, on_interface, translate,
+    verdict,
 };
 use crate::mac::Mac;
 
@@ -92,8 +92,7 @@ pub fn replace_subnet_rules(interface: &str, allocation: Ipv4Addr, rules: &Subne
         content.push(nat("prerouting", libc::NFT_NAT_DNAT, first.addr(), |list| has_address(is_arriving(list), SOURCE_ADDRESS, *source)));
     }
     // UDP from outside the subnet is left alone: a server on all addresses would reply from another one.
-    let is_tcp = |list| equals(meta(is_arriving(list), libc::NFT_META_L4PROTO), &[Protocol::Tcp.number()]);
-    content.push(nat("prerouting", libc::NFT_NAT_DNAT, first.addr(), is_tcp));
+    content.push(nat("prerouting", libc::NFT_NAT_DNAT, first.addr(), |list| is_tcp(is_arriving(list))));
     TABLE.replace(content)
 }
 

@@ -225,8 +225,9 @@ fn ports_the_outside_aliases_and_sidecars_work_with_cluster_addresses() {
             index: 0,
             separation: Default::default(),
             free_groups: Default::default(),
+            is_replacement: false,
         };
-        machine.manager.join("old-web", &member, Duration::ZERO).await.unwrap();
+        machine.manager.join("old-web", &member).await.unwrap();
         let cluster = machine.manager.cluster();
         cluster.enter(&settings()).unwrap();
         let (web, client) = (start(&machine, "web", &[(8080, 80)]).await, start(&machine, "client", &[]).await);
@@ -250,7 +251,7 @@ fn ports_the_outside_aliases_and_sidecars_work_with_cluster_addresses() {
         // A job with aliases stays in the kind of network in which it has begun.
         for (job, address) in [("old", [172, 26]), ("new", [10, 72])] {
             let member = Member { job: job.to_owned(), group: "db".to_owned(), index: 1, ..member.clone() };
-            let names = machine.manager.join(job, &member, Duration::ZERO).await.unwrap();
+            let names = machine.manager.join(job, &member).await.unwrap();
             assert_eq!(machine.create(job, &[]).await.interface.unwrap().address, names[0].1);
             assert_eq!(names[0].1.octets()[..2], address);
         }

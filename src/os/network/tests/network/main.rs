@@ -8,6 +8,7 @@ mod cni;
 mod connections;
 mod guests;
 mod machine;
+mod names;
 mod nft_builds;
 mod proxies;
 mod recovery;

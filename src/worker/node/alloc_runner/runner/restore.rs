@@ -188,9 +188,10 @@ impl AllocRunner {
             checks: Checks::default(),
             schedule: ScheduleTimer::default(),
             turn: None,
-            has_aliases: None,
+            readiness: None,
             is_connected: None,
             are_networks_removed: false,
+            network_removal: Arc::default(),
             is_disk_exceeded: false,
             disk_used: None,
             inherited: Arc::default(),
@@ -237,7 +238,8 @@ impl AllocRunner {
             }
         }
         runner.note_desired();
-        (runner, AllocRunnerHandle { messages: sender, view: view_receiver })
+        let network_removal = Arc::clone(&runner.network_removal);
+        (runner, AllocRunnerHandle { messages: sender, view: view_receiver, network_removal })
     }
 }
 
