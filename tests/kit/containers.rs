@@ -38,13 +38,19 @@ pub fn postgres_files(programs: &str, is_server: bool) -> Vec<PathBuf> {
     let programs = ["bin/psql", "bin/initdb", "bin/pg_isready", "bin/postgres", "lib/dict_snowball.so", "lib/plpgsql.so"];
     let mut files: BTreeSet<PathBuf> =
         programs.iter().take(if is_server { programs.len() } else { 1 }).map(|name| root.join(name)).collect();
-    let mut listed = must(Command::new("ldd").args(&files));
+    files.extend(libraries_of(&Vec::from_iter(files.clone())));
     if is_server {
         let shared = Path::new("/usr/share/postgresql").join(root.file_name().expect("a version"));
-        listed += &must(Command::new("find").arg(shared).args(["-type", "f", "-not", "-path", "*/man/*"]));
+        files.extend(must(Command::new("find").arg(shared).args(["-type", "f", "-not", "-path", "*/man/*"])).lines().map(PathBuf::from));
     }
-    files.extend(listed.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':')).map(PathBuf::from));
     files.into_iter().collect()
+}
+
+/// The shared libraries that these programs load.
+pub fn libraries_of(programs: &[PathBuf]) -> Vec<PathBuf> {
+    let listed = must(Command::new("ldd").args(programs));
+    let paths = listed.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':'));
+    paths.map(PathBuf::from).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Writes an image in the format of `docker save`. `config`: `Entrypoint`, `Cmd`, `User` and similar fields.
@@ -188,9 +194,14 @@ impl Registry {
 
     /// Like [`Self::push`], with these files of the machine in the image.
     pub fn push_with(&self, name: &str, config: &Value, files: &[PathBuf]) -> String {
+        self.push_with_copies(name, config, &files.iter().map(|file| (file.clone(), file.clone())).collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::push_with`]. Each pair has a file of the machine, and its path in the image.
+    pub fn push_with_copies(&self, name: &str, config: &Value, files: &[(PathBuf, PathBuf)]) -> String {
         let mut layer = open_layer();
-        for file in files {
-            layer.append_path_with_name(file, file.strip_prefix("/").expect("an absolute path")).expect("a file of the machine");
+        for (file, target) in files {
+            layer.append_path_with_name(file, target.strip_prefix("/").expect("an absolute path")).expect("a file of the machine");
         }
         let full = format!("{}/{name}", self.address);
         let archive = self.path("image.tar");

@@ -51,6 +51,11 @@ impl Guide {
         block
     }
 
+    /// Reads on to the end of the next block.
+    pub fn skip_block(&mut self) {
+        self.rest = self.rest.splitn(3, FENCE).nth(2).expect("a block follows").to_owned();
+    }
+
     /// Like [`Self::file`], for lines that a reader types so many times.
     pub fn typed(&mut self, sentence: &str, times: usize) -> String {
         let block = self.file(sentence);

@@ -4,6 +4,7 @@
 
 mod batch;
 mod fleet;
+mod real_programs;
 mod releases;
 mod second_guide;
 mod site;

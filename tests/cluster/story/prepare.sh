@@ -1,6 +1,6 @@
 # Makes a machine of the lab look like a new server.
 set -e
-disk=$1 log=$2 program=$3 name_server=$4
+disk=$1 log=$2 program=$3 name_server=$4 builder=$5
 
 # Like a server in a cloud, the machine has its default route on a public interface. The others cannot reach that address.
 ip link add public type veth peer name uplink
@@ -19,6 +19,7 @@ mkdir -p /etc/pannier.d /run/systemd/system /var/lib/pannier "$disk/data"
 mount --bind "$disk/data" /var/lib/pannier
 echo "nameserver $name_server" >/etc/resolv.conf
 install "$(dirname "$0")/systemctl.py" /usr/local/bin/systemctl
+ln -sf "$builder" /usr/local/bin/docker
 ln -s "$log" /run/agent.log
 
 # `install` finds its copy in place. An unoptimised program has 400 MB.

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 
 use pannier_kit::acme::{self, TestCa};
+use pannier_kit::builders::Builder;
 use pannier_kit::cluster::Cluster;
 use pannier_kit::comes_true;
 use pannier_kit::containers::{Registry, can_run, postgres_files};
@@ -26,8 +27,8 @@ pub const IMAGES: &str = "10.77.0.4:5000/shop";
 /// An image that has a shell and no entry point.
 pub const ALPINE: &str = "10.77.0.4:5000/alpine:3";
 
-/// What differs from the first guides of a team and of a fleet. Beside these, [`agent_settings`] are added, `systemctl.py` stands in for
-/// systemd, and `builder.py` for Docker.
+/// What differs from the first guides of a team and of a fleet. Beside these, [`agent_settings`] are added, and `systemctl.py` stands
+/// in for systemd.
 pub const SUBSTITUTIONS: [(&str, &str); 4] = [
     ("10.0.0.", "10.77.0."),
     ("s3://", "http://10.77.0.4:9000/"),
@@ -56,7 +57,9 @@ fn agent_settings(ca: &TestCa, cgroup: &str) -> String {
 pub struct Site {
     pub repository: Repository,
     pub webhook: Webhook,
-    _registry: Registry,
+    pub registry: Registry,
+    /// All machines share it.
+    _builder: Builder,
     _ca: TestCa,
     /// Only the machines: the guide starts their agents. It is dropped last.
     pub cluster: Cluster,
@@ -65,6 +68,10 @@ pub struct Site {
 impl Site {
     /// `None`: a program is missing, which is reported.
     pub fn new() -> Option<Self> {
+        Self::with_builder(Builder::docker)
+    }
+
+    pub fn with_builder(builder: fn(&str) -> Option<Builder>) -> Option<Self> {
         let programs = ["busybox", "docker-registry", "git", "mkfs.btrfs", "nft", "python3", "rclone", "skopeo", "unshare"];
         if !can_run(&programs) || !acme::is_installed() || !network::is_possible() {
             return None;
@@ -94,8 +101,9 @@ impl Site {
             registry.push_with(&format!("shop:{release}"), &config, &client_files);
         }
 
+        let builder = builder(&registry.address)?;
         let outside = Terminal(cluster.agent("outside"));
-        outside.prepare(OUTSIDE);
+        outside.prepare(OUTSIDE, &builder);
         fs::copy(ca.path("root.pem"), outside.0.dir().join("roots.pem")).expect("the CA's root");
         outside.run("git config --global user.name Ann\ngit config --global user.email ann@example.org\nmkdir -p s3/acme-backups");
         outside.run(&format!("rclone serve s3 --config '' --auth-key KEY_ID,KEY_SECRET --addr {OUTSIDE}:9000 s3 >s3.log 2>&1 &"));
@@ -104,14 +112,14 @@ impl Site {
         webhook.listen_on(&format!("{OUTSIDE}:8000"));
 
         for machine in NAMES.map(|name| cluster.agent(name)) {
-            Terminal(machine).prepare(OUTSIDE);
+            Terminal(machine).prepare(OUTSIDE, &builder);
             fs::write(machine.dir().join("site.hcl"), agent_settings(&ca, &machine.cgroup)).expect("the settings");
             Terminal(machine).run("mv site.hcl /etc/pannier.d");
         }
-        Some(Self { repository: Repository::create(), webhook, _registry: registry, _ca: ca, cluster })
+        Some(Self { repository: Repository::create(), webhook, registry, _builder: builder, _ca: ca, cluster })
     }
 
-    /// After each push, the Git server runs the step in a new clone, with a builder that has no images. `git push` waits for it, and prints
+    /// After each push, the Git server runs the step in a new clone. `git push` waits for it, and prints
     /// its output and exit code.
     pub fn add_pipeline(&self, variables: &str, step: &str) {
         let hook = self.repository.work().join("../shop.git/hooks/post-receive");

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use pannier_kit::builders::Builder;
 use pannier_kit::machine::Machine;
 use pannier_kit::{must, program};
 
@@ -13,14 +14,15 @@ pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/st
 pub struct Terminal<'a>(pub &'a Machine);
 
 impl Terminal<'_> {
-    pub fn prepare(&self, name_server: &str) {
+    pub fn prepare(&self, name_server: &str, builder: &Builder) {
         must(
             self.0
                 .command("bash")
                 .arg(format!("{SCRIPTS}/prepare.sh"))
                 .arg(self.0.dir())
                 .arg(self.0.log_path())
-                .args([program(), name_server]),
+                .args([program(), name_server])
+                .arg(builder.program()),
         );
     }
 
@@ -30,7 +32,6 @@ impl Terminal<'_> {
         let mut command = self.0.command("bash");
         command.args(["-ec", &format!("exec 2>&1\nsudo() {{ \"$@\"; }}\ncd\n{lines}")]);
         command.env_clear().env("PATH", format!("/usr/local/bin:{path}")).env("HOME", home).env("TMPDIR", home);
-        command.env("PANNIER_BUILDER", format!("{SCRIPTS}/builder.py"));
         // Only the visitors' machine has this file.
         let output = command.env("SSL_CERT_FILE", home.join("roots.pem")).output().expect("nsenter runs");
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
