@@ -16,8 +16,8 @@ const END_HEADERS: u8 = 4;
 /// The setting `INITIAL_WINDOW_SIZE` with the value 0.
 const CLOSED_WINDOW: [u8; 6] = [0, 4, 0, 0, 0, 0];
 
-/// So many messages of one byte fit into the default window of a stream.
-const MESSAGES: usize = 65_000;
+/// Two streams with so many messages of one byte are just within the limit of a client.
+const MESSAGES: usize = 32_000;
 
 pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()

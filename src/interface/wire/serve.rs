@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::connection_limits::{Access, ConnectionLimits};
 use super::first_request::FirstRequest;
 use super::limited_connection;
-use pannier_http2::{CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
+use pannier_http2::{CLIENT_CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
 use pannier_util::{accept, open_files};
 
 /// Limits for connections.
@@ -192,7 +192,7 @@ pub(super) fn http(config: &ServeConfig) -> auto::Builder<TokioExecutor> {
     // Scripts search for headers in their documented case, such as `grep X-Nomad-Index`.
     builder.http1().timer(TokioTimer::new()).header_read_timeout(config.idle_timeout).title_case_headers(true);
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(Duration::from_secs(30));
-    builder.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    builder.http2().initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CLIENT_CONNECTION_WINDOW);
     builder
 }
 

@@ -20,7 +20,7 @@ use super::batch::Batched;
 use super::connection::{self, Client, Stream};
 use super::limits::Timer;
 use super::{page, request};
-use pannier_http2::{CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
+use pannier_http2::{CLIENT_CONNECTION_WINDOW, Coalescing, STREAM_WINDOW};
 
 pub const MAX_HEAD: usize = 64 * 1024;
 
@@ -68,7 +68,7 @@ pub async fn serve(client: Arc<Client>, stream: Stream, received: Bytes, is_http
     if is_http2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.max_header_list_size(MAX_HEAD as u32).max_send_buf_size(BUFFER);
-        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CLIENT_CONNECTION_WINDOW);
         let mut connection = Box::pin(builder.serve_connection(TokioIo::new(Coalescing::server(io)), service));
         while watchdog.watch(connection.as_mut()).await == Verdict::ShutDown {
             connection.as_mut().graceful_shutdown();
