@@ -71,8 +71,10 @@ fn write_image_of(path: &Path, name: &str, config: &Value, layer: Vec<u8>) {
     let digest = |bytes: &[u8]| Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let diff_ids = [format!("sha256:{}", digest(&layer))];
-    let document =
-        json!({"architecture": architecture, "os": "linux", "config": config, "rootfs": {"type": "layers", "diff_ids": diff_ids}});
+    let rootfs = json!({"type": "layers", "diff_ids": diff_ids});
+    // Podman builds only on an image whose history has an entry for each layer.
+    let history = json!([{"created": "2020-01-01T00:00:00Z"}]);
+    let document = json!({"architecture": architecture, "os": "linux", "config": config, "rootfs": rootfs, "history": history});
     let document = document.to_string().into_bytes();
     let config_name = format!("{}.json", digest(&document));
     let manifest = json!([{"Config": config_name, "RepoTags": [name], "Layers": ["layer.tar"]}]).to_string();
