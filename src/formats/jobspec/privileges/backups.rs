@@ -10,6 +10,8 @@ use super::{Privilege, Use};
 pub struct BackupChange<'a> {
     pub stored: Vec<&'a Job>,
     pub submitted: Vec<&'a Job>,
+    /// The other stored jobs stop, as in a release.
+    pub stops_others: bool,
 }
 
 /// A `backup` block in a job.
@@ -38,14 +40,25 @@ impl<'a> BackupChange<'a> {
                 }
             }
         }
+        for Block { volume, policy, place } in self.stopped().flat_map(blocks) {
+            if policies(&self.submitted, volume) != [policy] {
+                uses.push(Use { privilege: Privilege::EndBackups { variable: policy.variable.to_string() }, place });
+            }
+        }
         uses
     }
 
     /// The names of the volumes that the submitted jobs no longer back up.
     pub fn ended(&self) -> impl Iterator<Item = &'a str> {
-        let replaced = self.submitted.iter().filter_map(|job| self.current(job));
+        let replaced = self.submitted.iter().filter_map(|job| self.current(job)).chain(self.stopped());
         let ended = replaced.flat_map(blocks).filter(|block| policies(&self.submitted, block.volume).is_empty());
         ended.map(|block| &*block.volume.source)
+    }
+
+    /// Without any submitted job, the whole project stops, and keeps its volumes and their backups.
+    fn stopped(&self) -> impl Iterator<Item = &'a Job> {
+        let stops_others = self.stops_others && !self.submitted.is_empty();
+        self.stored.iter().copied().filter(move |stored| stops_others && self.submitted.iter().all(|job| job.key != stored.key))
     }
 
     fn current(&self, job: &Job) -> Option<&'a Job> {
@@ -94,7 +107,7 @@ mod tests {
     }
 
     fn needs(stored: &[&Job], submitted: &[&Job]) -> Vec<Privilege> {
-        let change = BackupChange { stored: stored.to_vec(), submitted: submitted.to_vec() };
+        let change = BackupChange { stored: stored.to_vec(), submitted: submitted.to_vec(), stops_others: true };
         let mut privileges: Vec<Privilege> = change.uses().into_iter().map(|found| found.privilege).collect();
         privileges.dedup();
         privileges
@@ -148,6 +161,8 @@ mod tests {
         assert_eq!(needs(&[&shop, &nightly], &[&plain_shop, &job("nightly", &[("db", "")])]), [ends()]);
         // A job that is left out stops, and is then collected.
         assert_eq!(needs(&[&shop, &nightly], &[&plain_shop]), [ends()]);
+        assert_eq!(needs(&[&plain_shop, &nightly], &[&plain_shop]), [ends()]);
+        assert_eq!(needs(&[&shop, &nightly], &[&shop]), []);
     }
 
     #[test]
@@ -155,7 +170,7 @@ mod tests {
         let shop = job("shop", &[("db", OURS), ("logs", OURS)]);
         let nightly = job("nightly", &[("db", OURS)]);
         let plain_shop = job("shop", &[("db", ""), ("logs", "")]);
-        let change = BackupChange { stored: vec![&shop, &nightly], submitted: vec![&plain_shop, &nightly] };
+        let change = BackupChange { stored: vec![&shop, &nightly], submitted: vec![&plain_shop, &nightly], stops_others: true };
         assert_eq!(change.ended().collect::<Vec<_>>(), ["logs"]);
     }
 }

@@ -54,7 +54,7 @@ pub fn backup_change<'a>(state: &'a State, project: &JobKey, submitted: Vec<&'a 
             stored.push(other);
         }
     }
-    BackupChange { stored, submitted }
+    BackupChange { stored, submitted, stops_others: false }
 }
 
 pub fn require_for_backups(principal: &Principal, change: &BackupChange<'_>) -> Result<(), ApiError> {

@@ -118,7 +118,8 @@ impl<'a> Permissions<'a> {
             }
         }
         if !plan.writes.jobs.is_empty() {
-            let backups = privileges::backup_change(self.state, &deployed.key, plan.jobs.iter().collect());
+            let mut backups = privileges::backup_change(self.state, &deployed.key, plan.jobs.iter().collect());
+            backups.stops_others = true;
             privileges::require_for_backups(&self.principal, &backups)?;
             self.warnings.extend(crate::backups::end_warnings(&backups));
         }
