@@ -159,16 +159,22 @@ fn secret_blocks_reach_the_task_and_nothing_else() {
     assert_eq!(read(), "hidden-3 new");
 
     let source = format!("artifact {{\n source = \"{}/v1/${{secret.db.password}}\"\n }}", agent.address());
-    let template = "env {\n B = \"../../../${secret.db.password}\"\n }\ntemplate {\n data = \"x\"\n destination = \"${B}\"\n }";
+    let destination = "env {\n B = \"../../../${secret.db.password}\"\n }\ntemplate {\n data = \"x\"\n destination = \"${B}\"\n }";
     for (id, block, reason) in [
         ("url", &*source, "/v1/<redacted>"),
-        ("path", template, "../<redacted>"),
+        ("path", destination, "../<redacted>"),
         ("slip", "env {\n A = \"${secret.db.pasword}\"\n }", "has no item \"pasword\""),
     ] {
         let alloc = run(&agent, id, &job(id, "batch", "", "true", &format!("{of_vault}{block}")));
         assert!(events(&agent, &alloc).contains(reason), "{}", events(&agent, &alloc));
         assert!(!agent.get(&format!("/v1/allocation/{alloc}")).to_string().contains("hidden-"));
     }
+
+    let query = template("local/a", r#"{{ with nomadVar (printf "nomad/jobs/query/%s" (env "B")) }}{{ end }}"#, "");
+    agent.run_job(&job("query", "batch", "", "true", &format!("{of_vault}env {{\n B = \"${{secret.db.password}}\"\n }}\n{query}")));
+    let states = || agent.get("/v1/job/query/allocations").to_string();
+    agent.wait("the template to wait", || states().contains("nomad/jobs/query/"));
+    assert!(!states().contains("hidden-"), "{}", states());
     assert!(!agent.get(&format!("/v1/allocation/{alloc}")).to_string().contains("hidden-") && !agent.log().contains("hidden-"));
 }
 

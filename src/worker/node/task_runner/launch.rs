@@ -254,7 +254,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     }
     artifacts::fetch(request, &request.secrets.beside(&set_up.env), set_up.owner.as_ref()).await?;
     let mut templates = request.templates(&set_up.env, set_up.owner.clone())?;
-    let rendered = templates.render_first(&request.events).await;
+    let rendered = templates.render_first(&request.events_without_secrets()).await;
     set_up.env.extend(rendered.map_err(|error| request.without_secrets(error.into()))?);
     request.cache().flush().await;
     let claimed = volumes::claim(&request.shared, &request.assignment, task, &request.run_dir, &request.events).await;

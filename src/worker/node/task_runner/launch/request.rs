@@ -21,7 +21,7 @@ use crate::volumes;
 use pannier_model::run_text::Literal;
 use pannier_model::{ConfigValue, Task, TaskGroup, Text};
 use pannier_rpc::Assignment;
-use pannier_runtime::driver::{FileView, SandboxContext, StartError, TaskContext};
+use pannier_runtime::driver::{EventSink, FileView, LaunchEvent, SandboxContext, StartError, TaskContext};
 use pannier_runtime::shim::plan::Credentials;
 use pannier_runtime::user;
 
@@ -141,6 +141,13 @@ impl LaunchRequest {
         };
         TaskTemplates::prepare(self.group()?, self.task()?, scope, &self.shared.followed)
             .map_err(|error| self.without_secrets(error.into()))
+    }
+
+    /// For the events of something that sees the task's whole environment.
+    pub(in crate::task_runner) fn events_without_secrets(&self) -> EventSink {
+        let events = self.events.clone();
+        let secrets = self.secrets.clone();
+        EventSink::new(move |event| events.record(LaunchEvent { message: secrets.redact_all(&event.message), ..event }))
     }
 
     /// For the failure of something that sees the task's whole environment.
