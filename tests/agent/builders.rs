@@ -123,6 +123,8 @@ fn push_command(archive: &Path) -> String {
 #[test]
 fn podman_under_the_name_docker_keeps_the_health_check() {
     let Some(shop) = Shop::new(Builder::podman) else { return };
+    // The command is that of the image. Without this key, it would get five minutes to pass.
+    fs::write(shop.path("compose.yaml"), "services:\n  web:\n    build: .\n    healthcheck: {retries: 3}\n").unwrap();
     succeeded(&shop.release("good"));
     assert_refused(&shop.release("broken"), "is unhealthy");
     assert_eq!(shop.running_version(), "good");

@@ -92,7 +92,7 @@ impl Builder {
     /// Builds an image into the builder's own store, and returns its id there. Its output goes to the standard error.
     pub fn build(&self, build: &Build, name: &str, flags: &[&str]) -> anyhow::Result<ImageId> {
         // The builder replaces the file, so it needs a directory.
-        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let directory = self.temporary_directory().context("cannot create a temporary directory")?;
         let id_file = directory.path().join("id");
         let mut command = Command::new(&self.program);
         command.args(build_arguments(build, name, &id_file, flags)).envs(BUILD_VARIABLES).stdout(io::stderr());
@@ -112,6 +112,17 @@ impl Builder {
                 self.name()
             )
         })
+    }
+
+    /// A directory that the builder can write to. The docker of a snap has a `/tmp` of its own.
+    fn temporary_directory(&self) -> io::Result<tempfile::TempDir> {
+        let is_snap = self.program.parent().is_some_and(|directory| directory.ends_with("snap/bin"));
+        if !is_snap {
+            return tempfile::tempdir();
+        }
+        let common = std::env::home_dir().ok_or(io::ErrorKind::NotFound)?.join("snap/docker/common");
+        fs::create_dir_all(&common)?;
+        tempfile::tempdir_in(common)
     }
 
     /// The id in the store of an image that a build has reported and tagged as `name`.
