@@ -99,6 +99,7 @@ impl Aliases {
         for network in &gone {
             aliases.leave(network);
         }
+        aliases.jobs.values_mut().for_each(JobRecord::restore_reservations);
         aliases.publish()?;
         Ok(aliases)
     }

@@ -91,6 +91,23 @@ impl JobRecord {
         self.replicas.get(network).map_or(own, |replica| replica.address)
     }
 
+    /// Releases before 0.19 reserved the address of each canary, also of one that then failed. Its predecessor still runs, and callers know
+    /// the address of that.
+    pub(super) fn restore_reservations(&mut self) {
+        let used = self.used();
+        for (network, (group, address)) in &self.networks {
+            if self.replicas.contains_key(network) || self.reserved.values().any(|reserved| reserved == address) {
+                continue;
+            }
+            let is_vacant = |reserved: &Ipv4Addr| !used.contains(reserved) && !self.redirected.contains(reserved);
+            if let Some((_, reserved)) =
+                self.reserved.iter_mut().find(|(replica, reserved)| group_of(replica) == group && is_vacant(reserved))
+            {
+                *reserved = *address;
+            }
+        }
+    }
+
     /// Forgets all but the addresses of its names and their holds, after its last network is gone.
     pub(super) fn become_dormant(&mut self) {
         let mut former_segments = std::mem::take(&mut self.former_segments);

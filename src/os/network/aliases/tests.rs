@@ -202,3 +202,15 @@ fn the_addresses_of_an_ended_job_are_the_last_to_be_given_away() {
     let mut assign = |alloc: &str| leases.assign(alloc, &[], "", subnet).map(|lease| lease.address.octets()[3]).ok();
     assert_eq!(["a", "b", "c", "d", "e"].map(&mut assign), [Some(5), Some(6), Some(3), Some(4), None]);
 }
+
+#[test]
+fn an_instance_of_0_18_keeps_its_address_for_its_name_after_a_failed_canary() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join(DIRECTORY)).unwrap();
+    let stored = r#"{"shop": {"version": 2, "aliases": {"web": ["web"]}, "reserved": {"web[0]": "10.0.0.3"},
+        "networks": {"stable": ["web", "10.0.0.2"]}}}"#;
+    fs::write(file(directory.path(), RECORDS), stored).unwrap();
+    let mut records = Aliases::load(directory.path(), &|_| true).unwrap();
+    records.join("next", &Member { version: 3, ..replica(0) }, Ipv4Addr::new(10, 0, 0, 4));
+    assert_eq!(records.names_of_job("shop", "stable"), [("web".to_owned(), Ipv4Addr::new(10, 0, 0, 2))]);
+}
