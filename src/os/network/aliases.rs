@@ -207,7 +207,7 @@ impl Aliases {
                 job.hidden.insert(network.to_owned());
             }
             if member.is_replacement {
-                job.interrupt(&member.group, Timestamp::now());
+                job.interrupt(network, Timestamp::now());
             }
         }
         job.aliases
@@ -238,8 +238,11 @@ impl Aliases {
         }
         // A crash begins no hold, or a task that keeps crashing would let all of its callers hang.
         if has_closed_changed && readiness == Readiness::Draining {
-            let group = job.networks[network].0.clone();
-            job.interrupt(&group, Timestamp::now());
+            job.interrupt(network, Timestamp::now());
+        }
+        if is_ready {
+            let named = job.named_address(network, job.networks[network].1);
+            job.restarting.remove(&named);
         }
         let has_changed = has_ready_changed || has_closed_changed;
         if has_changed {

@@ -20,13 +20,14 @@ use pannier_util::clock::Timestamp;
 /// The address of a name that may have to lead to another address.
 struct ForwardedAddress<'a> {
     named: Endpoint<'a>,
+    group: &'a str,
     /// The instances that may get its connections, the preferred one first.
     candidates: Vec<Candidate<'a>>,
 }
 
 struct Candidate<'a> {
     endpoint: Endpoint<'a>,
-    /// The address belongs to another replica of its group, so it only gets connections while that replica has no instance.
+    /// The address belongs to another replica of its group, so it only gets connections while that replica restarts or has no instance.
     is_other_replica: bool,
     is_ready: bool,
     version: u64,
@@ -41,7 +42,8 @@ impl JobRecord {
         let mut forwarded = Vec::new();
         for (replica, &address) in &self.reserved {
             let is_direct = instances.get(&address).is_some_and(|instances| *instances == [address]);
-            if is_direct || self.redirected.contains(&address) {
+            let is_restarting = self.restarting.contains(&address);
+            if (is_direct && !is_restarting) || self.redirected.contains(&address) {
                 continue;
             }
             let mut candidates = self.candidates(job, group_of(replica), address);
@@ -50,8 +52,12 @@ impl JobRecord {
             }
             // The earlier version serves until it stops, so a canary that fails never gets these connections.
             candidates.sort_by_key(|candidate| (candidate.is_other_replica, !candidate.is_ready, candidate.version));
+            if is_restarting {
+                candidates.sort_by_key(|candidate| !candidate.is_ready);
+            }
             let named = self.endpoints(job).find(|endpoint| endpoint.address == address);
-            forwarded.push(ForwardedAddress { named: named.unwrap_or(Endpoint { job, address, segments: &[], subnets: &[] }), candidates });
+            let named = named.unwrap_or(Endpoint { job, address, segments: &[], subnets: &[] });
+            forwarded.push(ForwardedAddress { named, group: group_of(replica), candidates });
         }
         forwarded
     }
@@ -75,8 +81,11 @@ impl JobRecord {
 }
 
 impl ForwardedAddress<'_> {
-    fn add_rules(&self, caller: &Endpoint<'_>, bridge: Option<Ipv4Net>, forwards: &mut Forwards) {
-        let reachable: Vec<&Candidate<'_>> = self.candidates.iter().filter(|candidate| caller.reaches(&candidate.endpoint)).collect();
+    fn add_rules(&self, caller: &Endpoint<'_>, callers_group: &str, bridge: Option<Ipv4Net>, forwards: &mut Forwards) {
+        // The replicas of a cluster call each other by address, and mean exactly that replica.
+        let is_own_group = caller.job == self.named.job && callers_group == self.group;
+        let is_allowed = |candidate: &&Candidate<'_>| caller.reaches(&candidate.endpoint) && !(is_own_group && candidate.is_other_replica);
+        let reachable: Vec<&Candidate<'_>> = self.candidates.iter().filter(is_allowed).collect();
         let Some(serving) = reachable.first().map(|candidate| &candidate.endpoint) else { return };
         let known = caller.known_address_of(&self.named);
         if serving.address != self.named.address {
@@ -108,13 +117,13 @@ impl Aliases {
         let forwarded: Vec<ForwardedAddress<'_>> = self.jobs.iter().flat_map(|(job, record)| record.forwarded_addresses(job)).collect();
         let mut by_network = BTreeMap::new();
         for (job, record) in &self.jobs {
-            for network in record.networks.keys() {
+            for (network, (group, _)) in &record.networks {
                 let Some(caller) = record.endpoint(job, network) else { continue };
                 // An instance resolves its own name to its own address, because a server may bind to that name.
                 let own = record.named_address(network, caller.address);
                 let mut rules = NameRules::default();
                 for address in forwarded.iter().filter(|address| address.named.address != own) {
-                    address.add_rules(&caller, self.bridge, &mut rules.forwards);
+                    address.add_rules(&caller, group, self.bridge, &mut rules.forwards);
                 }
                 for (_, _, holds) in held.iter().filter(|(owner, held, _)| *owner == job || held.shares_segment_with(&caller)) {
                     rules.holds.extend(holds.iter().filter(|hold| hold.address != caller.address));

@@ -1,4 +1,4 @@
-//! Lets connections to a name wait while its last instance is restarted or replaced on request.
+//! Lets connections to a name wait while its instances are restarted or replaced on request.
 //!
 //! The ingress holds requests in that time. But it cannot hold those that a proxy in the project has accepted, and that proxy would answer
 //! them with an error.
@@ -27,11 +27,16 @@ pub enum Readiness {
 }
 
 impl JobRecord {
-    /// Begins a hold, unless an instance of the group is ready.
-    pub(super) fn interrupt(&mut self, group: &str, now: Timestamp) {
+    /// Begins a hold for the group of a network that is about to stop, or that takes the place of another one. Even a ready instance needs
+    /// it, because one without a check may not listen yet.
+    pub(super) fn interrupt(&mut self, network: &str, now: Timestamp) {
+        let Some((group, address)) = self.networks.get(network) else { return };
         self.held_until.retain(|_, until| *until > now);
-        if !self.has_ready(group) {
-            self.held_until.insert(group.to_owned(), now + HOLD);
+        self.held_until.insert(group.clone(), now + HOLD);
+        let named = self.named_address(network, *address);
+        let is_served = self.ready.iter().any(|other| self.replicas.get(other).is_some_and(|replica| replica.address == named));
+        if !is_served {
+            self.restarting.insert(named);
         }
     }
 

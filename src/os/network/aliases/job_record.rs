@@ -55,6 +55,9 @@ pub(super) struct JobRecord {
     /// The networks whose tasks do not run, or are draining.
     #[serde(default)]
     pub closed: BTreeSet<String>,
+    /// The addresses of the replicas that are being restarted or replaced, until they are ready again.
+    #[serde(default)]
+    pub restarting: BTreeSet<Ipv4Addr>,
     /// By group: until when connections wait for an instance.
     #[serde(default)]
     pub held_until: BTreeMap<String, Timestamp>,

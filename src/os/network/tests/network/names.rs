@@ -175,17 +175,39 @@ fn a_connection_waits_for_the_successor_of_the_last_instance() {
 }
 
 #[test]
-fn a_replica_refuses_at_once_while_another_one_is_ready() {
+fn the_address_of_a_restarting_replica_leads_to_another_one() {
     on_machine(|machine| async move {
         let groups = ["front", "web"];
-        let replica = |index| Member { index, is_replacement: index > 0, ..member("shop", &groups, "web", Some(&plain_segment())) };
+        let replica = |index| Member { index, ..member("shop", &groups, "web", Some(&plain_segment())) };
         let front = start(&machine, "front", &member("shop", &groups, "front", Some(&plain_segment())), 1000).await;
-        start(&machine, "first", &replica(0), 1001).await;
+        let first = start(&machine, "first", &replica(0), 1001).await;
         start(&machine, "second", &replica(1), 1002).await;
         let addresses = resolve(&machine, "front", "web");
-        machine.manager.set_readiness("second".to_owned(), Readiness::Draining).await.unwrap();
-        for address in addresses {
-            assert_eq!(connect(&front, SocketAddr::new(address, 1003)).await.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        let of_second = &addresses[1..];
+        let set = async |readiness| machine.manager.set_readiness("second".to_owned(), readiness).await.unwrap();
+
+        set(Readiness::Open).await;
+        assert_leads_to(&front, of_second, 1002).await;
+        for readiness in [Readiness::Draining, Readiness::Closed, Readiness::Open] {
+            set(readiness).await;
+            assert_leads_to(&front, &addresses, 1001).await;
+            assert_leads_to(&first, of_second, 1002).await;
         }
+        set(Readiness::Ready).await;
+        assert_leads_to(&front, of_second, 1002).await;
+    });
+}
+
+#[test]
+fn a_connection_waits_for_a_successor_without_a_check_to_listen() {
+    on_machine(|machine| async move {
+        let groups = ["front", "web"];
+        let web = member("shop", &groups, "web", Some(&plain_segment()));
+        let front = start(&machine, "front", &member("shop", &groups, "front", Some(&plain_segment())), 1000).await;
+        start(&machine, "old", &web, 1001).await;
+        let address = resolve(&machine, "front", "web")[0];
+        start(&machine, "new", &Member { version: 2, ..web }, 1002).await;
+        machine.manager.set_readiness("old".to_owned(), Readiness::Draining).await.unwrap();
+        assert_eq!(connect(&front, SocketAddr::new(address, 1001)).await.unwrap_err().kind(), ErrorKind::TimedOut);
     });
 }
