@@ -313,6 +313,9 @@ fn a_project_whose_site_answers_nobody_is_not_up() {
     assert!(String::from_utf8_lossy(&waited.stderr).contains("port 81 refuses connections"), "{waited:?}");
     let repeated = project.fails(&["up", "--wait"]);
     assert!(repeated.contains("port 81 refuses connections"), "{repeated}");
+    for view in [project.agent.cli_ok(&["status"]), project.agent.try_request("GET", "/ui/jobs/shop@default", "").expect("a page").1] {
+        assert!(view.contains("has a failed release"), "{view}");
+    }
 
     web["x-pannier"]["port"] = json!(80);
     project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());

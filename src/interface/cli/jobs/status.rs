@@ -107,7 +107,7 @@ impl JobReport {
         self.release = project.current_release;
         if let Some(revert) = offline::describe_revert(&self.allocations, self.job.version) {
             self.rollback = printable(&revert);
-        } else if self.job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert.name()) {
+        } else if !self.job.stop && self.job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert.name()) {
             self.rollback = if let Some(undone) = project.latest_release.filter(|release| release.rollback.is_some()) {
                 let why = undone.failure.map(|failure| format!(": {}", failure.message)).unwrap_or_default();
                 printable(&format!("release {} was rolled back{why}", undone.number))

@@ -28,14 +28,13 @@ const MAX_CARDS: usize = 3;
 const MAX_AFFECTED: usize = 8;
 
 /// The page of a job or project shows these with its instances, runs, deployments, releases or restarts.
-const SHOWN_ELSEWHERE: [ConditionKind; 9] = [
+const SHOWN_ELSEWHERE: [ConditionKind; 8] = [
     ConditionKind::OutOfMemory,
     ConditionKind::RestartLoop,
     ConditionKind::JobFailed,
     ConditionKind::RunFailed,
     ConditionKind::NoCapacity,
     ConditionKind::ChecksFailing,
-    ConditionKind::DeploymentFailed,
     ConditionKind::RolledBack,
     ConditionKind::RestartHalted,
 ];

@@ -23,7 +23,8 @@ pub fn render(context: &PageContext, job: &Job, versions: &[Version]) -> Markup 
     let changes = html! { a href={ (components::job_address(&job.key)) "/versions" } { "See what changed" } };
     html! {
         @if let [_, failed, ..] = versions {
-            @if job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert) {
+            // A first release that fails is stopped by the same actor.
+            @if !job.stop && job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert) {
                 @let note = html! { (failed.name.capitalized()) " was rolled back" @if !failed.cause.is_empty() { ": " (failed.cause) } "." };
                 (components::lead(Severity::Attention, "Rolled back", &note, &changes, &html! {}))
             }
