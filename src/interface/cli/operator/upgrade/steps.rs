@@ -137,13 +137,13 @@ mod tests {
     #[test]
     fn the_page_has_steps_only_for_released_versions() {
         let releases: BTreeSet<u32> = parse(&page()).iter().map(|step| step.release.0).collect();
-        assert_eq!(releases, BTreeSet::from([1, 3, 8, 16, 17]));
+        assert_eq!(releases, BTreeSet::from([1, 3, 8, 16, 17, 18]));
     }
 
     #[test]
     fn a_cluster_needs_the_steps_of_its_release_and_of_later_ones() {
         let releases: BTreeSet<u32> = since(Release(16)).iter().map(|step| step.release.0).collect();
-        assert_eq!(releases, BTreeSet::from([16, 17]));
+        assert_eq!(releases, BTreeSet::from([16, 17, 18]));
         assert!(since(Release::parse(pannier_util::version::VERSION).unwrap()).is_empty());
     }
 
