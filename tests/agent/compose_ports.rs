@@ -24,7 +24,9 @@ services:
 #[test]
 fn only_published_ports_answer_other_machines() {
     let Some(host) = Host::enter() else { return };
-    let agent = TestAgent::start_persistent("server {\n enabled = true\n}\nclient {\n enabled = true\n}\n");
+    // Without the subnet, ports are closed to IPv6 visitors from outside.
+    let client = "client {\n enabled = true\n bridge_network_subnet_ipv6 = \"fd00:7061::/64\"\n}\n";
+    let agent = TestAgent::start_persistent(&format!("server {{\n enabled = true\n}}\n{client}"));
     let directory = tempfile::tempdir().expect("a directory");
     let image = directory.path().join("image.tar");
     let command = ["sh", "-c", "echo page > /tmp/index.html; exec httpd -f -p 81 -h /tmp"];
