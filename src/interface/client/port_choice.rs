@@ -94,7 +94,7 @@ mod tests {
             Port::Fails(kind) => return Err(kind.into()),
         };
         let (client, mut server) = tokio::io::duplex(1024);
-        tokio::spawn(async move {
+        pannier_util::task::detach(async move {
             let _ = server.read(&mut [0; 1024]).await;
             let _ = server.write_all(format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes()).await;
         });
