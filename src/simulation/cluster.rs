@@ -15,7 +15,7 @@ use crate::network::{Content, Network};
 use crate::os::{self, Kernel};
 use crate::promises::consensus::Consensus;
 use crate::promises::unattended::Outages;
-use crate::promises::{Breach, Violation, bad_settings, planned, recovers, told, upgrades, whole};
+use crate::promises::{Breach, Violation, bad_settings, kept, planned, recovers, told, upgrades, whole};
 use crate::rng::Rng;
 use crate::scenario::{Act, Feature, Scenario, Step, Target};
 use crate::users::Users;
@@ -40,6 +40,9 @@ const RECOVERY: Duration = Duration::from_secs(420);
 
 /// The cluster has to stay well for this long.
 const CALM: Duration = Duration::from_secs(5);
+
+/// The time in which nodes remove collected allocations, and report the copies that these leave.
+const COLLECTION: Duration = Duration::from_secs(15);
 
 /// Only the days of a fleet last this long.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(4 * 3600);
@@ -104,6 +107,11 @@ impl Cluster {
         }
         self.outages.conclude(&mut self.context.world());
         recovers::conclude(&mut self.context.world());
+        if self.context.world().tasks.iter().any(|task| task.own_files.is_some()) {
+            self.users.collect_allocations();
+            self.run_until(self.now + COLLECTION)?;
+            kept::conclude(&mut self.context.world(), &self.context.directory);
+        }
         ControlFlow::Continue(())
     }
 

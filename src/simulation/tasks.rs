@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::os::START_TIME;
-use crate::promises::{self, data, no_worse, order, planned, successors, whole};
+use crate::promises::{self, data, kept, no_worse, order, planned, successors, whole};
 use crate::scenario::{Behaviour, Fault, Feature};
 use crate::world::World;
 use pannier_model::AllocId;
@@ -77,6 +77,8 @@ pub struct Task {
     pub order: Option<String>,
     /// An open file follows a renamed directory, as a mount does.
     pub records: Option<Arc<File>>,
+    /// The `VOLUME` of its image or its sticky disk.
+    pub own_files: Option<PathBuf>,
     pub leases: Vec<PathBuf>,
     pub started_at: Duration,
     /// When it has ended, or will after its stop signal.
@@ -113,6 +115,7 @@ impl World {
     pub fn start_task(&mut self, task: Task) -> usize {
         self.tell(format_args!("    {task} starts"));
         promises::check_start(self, &task);
+        kept::begin(self, &task);
         self.tasks.push(task);
         self.tasks.len() - 1
     }

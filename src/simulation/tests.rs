@@ -1,5 +1,6 @@
 //! The simulations that every run of the tests has.
 
+mod kept;
 mod moves;
 mod sites;
 mod sources;

@@ -102,7 +102,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/deployment/allocation-health/{id}", "PUT /v1/deployment/unblock/{id}", "GET /v1/client/fs/ls/{alloc}",
         "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}", "GET /v1/client/fs/result/{alloc}",
         "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}", "GET /v1/logs",
-        "GET PUT /v1/client/allocation/{id}/exec", "GET /v1/client/allocation/{id}/snapshot", "PUT /v1/client/allocation/{id}/restart",
+        "GET PUT /v1/client/allocation/{id}/exec", "GET DELETE /v1/client/allocation/{id}/snapshot", "PUT /v1/client/allocation/{id}/restart",
         "PUT /v1/client/allocation/{id}/signal", "PUT /v1/client/allocation/{id}/control",
     ]),
     (Operate, &[

@@ -162,12 +162,93 @@ fn update_with_a_late_write(start: &str) -> Project {
     project
 }
 
-/// Reads a file at the path that `status` names.
+/// Waits until the nodes report so many copies.
+fn copies(project: &Project, count: usize) -> Vec<Value> {
+    let listed = || project.agent.get("/v1/volumes/copies").as_array().cloned().expect("a list");
+    project.agent.wait("the copies", || listed().len() == count);
+    listed()
+}
+
+/// Reads a file in the copy that `status` refers to.
 fn kept_upload(project: &Project) -> String {
     project.agent.wait("the problem", || project.agent.cli_ok(&["status"]).contains("may lack data"));
-    let status = project.agent.cli_ok(&["status"]);
-    let kept = status.split_once("30 days in ").and_then(|(_, rest)| rest.lines().next()).expect("the path");
-    fs::read_to_string(format!("{kept}/uploads/a")).expect("the kept file")
+    assert!(project.agent.cli_ok(&["status"]).contains("pannier volume copies"));
+    fs::read_to_string(format!("{}/uploads/a", copies(project, 1)[0]["Path"].as_str().expect("a path"))).expect("the kept file")
+}
+
+#[test]
+fn down_sets_the_volume_of_an_image_aside_and_deletes_it_only_on_request() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}, "/tmp": {}}}));
+    let service = json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"]});
+    let mut file = json!({"name": "shop", "services": {"app": service, "idle": service}});
+    project.write("compose.yaml", &file.to_string());
+    let write_row = |text: &str| {
+        project.ok(&["up", "-d"]);
+        shell(&project, &format!("echo {text} > /data/row; echo {text} > /tmp/row"));
+        let containers = || project.agent.get("/v1/job/shop/allocations").as_array().cloned().expect("a list");
+        let is_reported = |row: &Value| row["ClientStatus"] == "running" && row.to_string().contains("image_volume_written");
+        project.agent.wait("the report of the write", || containers().iter().any(is_reported));
+    };
+    write_row("first");
+    project.ok(&["run", "--rm", "-T", "app", "sh", "-c", "echo command > /data/row"]);
+    project.ok(&["down"]);
+    let first = copies(&project, 1).remove(0);
+    assert_eq!(first["Name"], "shop.app.0.data");
+    let id = first["ID"].as_str().expect("an id");
+    assert!(String::from_utf8_lossy(&project.agent.cli(&["volume", "status"]).stderr).contains(id));
+    project.agent.cli_ok(&["system", "gc"]);
+
+    write_row("second");
+    project.ok(&["down", "-v", "--yes"]);
+    for copy in copies(&project, 2) {
+        assert_eq!(copy["State"], if copy["ID"] == id { "unused" } else { "retired" });
+    }
+    project.agent.cli_ok(&["volume", "export", id, &project.path("saved").display().to_string()]);
+    assert_eq!(fs::read_to_string(project.path("saved/row")).expect("the file"), "first\n");
+    project.agent.cli_ok(&["volume", "adopt", "-as", "shop_data", id]);
+    file["services"]["app"]["volumes"] = json!(["data:/data"]);
+    file["volumes"] = json!({"data": {}});
+    project.write("compose.yaml", &file.to_string());
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell(&project, "cat /data/row"), "first\n");
+}
+
+#[test]
+fn a_job_keeps_the_volume_of_its_image_through_a_restart_and_leaves_it_with_its_sticky_disk() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let agent = &project.agent;
+    let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}}}));
+    let script = "echo run >> /data/runs; echo page > /alloc/data/page; busybox wc -l < /data/runs; exec sleep 600";
+    let config = json!({"image": image, "network_mode": "none", "command": "sh", "args": ["-c", script]});
+    let template = json!({"DestPath": "local/settings", "EmbeddedTmpl": "rendered"});
+    let task = json!({"Name": "db", "Driver": "docker", "KillSignal": "SIGKILL", "Config": config, "Templates": [template]});
+    let group = json!({"Name": "db", "Tasks": [task], "EphemeralDisk": {"Sticky": true}});
+    project.write("job.json", &json!({"Job": {"ID": "wiki", "TaskGroups": [group]}}).to_string());
+    agent.cli_ok(&["job", "run", "-detach", "-json", &project.path("job.json").display().to_string()]);
+    agent.wait_count("wiki", "running", 1);
+    let id = agent.get("/v1/job/wiki/allocations")[0]["ID"].as_str().expect("an id").to_owned();
+    let printed = || agent.cli_ok(&["alloc", "logs", &id]);
+    agent.wait("the first run", || printed().lines().count() == 1);
+    agent.cli_ok(&["alloc", "restart", &id]);
+    agent.wait("the second run", || printed().lines().count() == 2);
+    assert_eq!(printed(), "1\n2\n");
+
+    agent.cli_ok(&["job", "stop", "wiki"]);
+    agent.wait_count("wiki", "complete", 1);
+    agent.cli_ok(&["system", "gc"]);
+    let mut kept = copies(&project, 2);
+    kept.sort_by_key(|copy| copy["Name"].to_string());
+    for (copy, (name, file)) in kept.iter().zip([("wiki.db.0.alloc-data", "page"), ("wiki.db.0.data", "runs")]) {
+        assert_eq!(copy["Name"], name);
+        assert!(std::path::Path::new(copy["Path"].as_str().expect("a path")).join(file).exists(), "{copy}");
+    }
 }
 
 #[test]

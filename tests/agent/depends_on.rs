@@ -70,6 +70,29 @@ fn a_batch_job_passes_outputs_on_and_a_retry_after_a_crash_repeats_only_the_fail
 }
 
 #[test]
+fn a_new_version_is_refused_until_the_migration_has_ended_or_the_job_is_stopped() {
+    let agent = TestAgent::start();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    let submit = |version: u32| {
+        let migration = group("migrate", "run_once = true", &format!("exec sleep 60{version}"), dir);
+        let file = dir.join("job.hcl");
+        let web = group("web", "depends_on \"migrate\" {}", "exec sleep 600", dir);
+        std::fs::write(&file, format!("job \"flow\" {{\n{migration}{web}}}\n")).unwrap();
+        agent.cli(&["job", "run", "-detach", file.to_str().unwrap()])
+    };
+    assert!(submit(0).status.success());
+    agent.wait("the migration", || trace(dir) == "migrate");
+    let refusal = String::from_utf8_lossy(&submit(1).stderr).into_owned();
+    assert!(refusal.contains("`pannier job stop flow`"), "{refusal}");
+    assert!(submit(0).status.success(), "the same version stops nothing");
+    assert_eq!(agent.get("/v1/job/flow")["Version"], 0);
+    agent.cli_ok(&["job", "stop", "flow"]);
+    assert!(submit(1).status.success());
+    agent.wait("the next migration", || trace(dir) == "migrate migrate");
+}
+
+#[test]
 fn a_retry_stops_a_rollback_only_by_force_and_a_restore_shows_that_as_a_failure() {
     let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
     let dir = dir.path();

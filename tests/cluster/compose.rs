@@ -46,7 +46,7 @@ fn a_command_reaches_its_services_and_the_volume_of_an_image_follows_a_move() {
 }
 
 #[test]
-fn a_container_that_has_ended_stays_so_in_a_drain_and_lost_data_is_reported() {
+fn a_container_that_has_ended_stays_so_in_a_drain_and_its_data_is_awaited() {
     if !network::is_possible() {
         return;
     }
@@ -87,23 +87,20 @@ fn a_container_that_has_ended_stays_so_in_a_drain_and_lost_data_is_reported() {
 
     cluster.start(first);
     cluster.cli("s1", &["node", "drain", "-disable", "-yes", &cluster.node_id(first)]);
-    compose(&cluster, &["stop", "db"]);
-    cluster.cut_power(second);
-    cluster.wait("both on the first node", |cluster| have_ended_on(cluster, first));
-    cluster.start(second);
-    cluster.wait("the return of the node", |cluster| cluster.node_status(second) == "ready");
-    compose(&cluster, &["start", "db"]);
-    cluster.wait("the data from the node that was away", |cluster| runs(cluster) == "run\nrun\nrun\n");
-
     // A database syncs what it writes.
     compose(&cluster, &["exec", "-T", "db", "busybox", "sync", "/data/runs"]);
-    cluster.cut_power(first);
+    cluster.cut_power(second);
+    let explanation = |cluster: &Cluster| cluster.get("/v1/job/shop/evaluations").to_string();
+    cluster.wait("the wait for the node", |cluster| explanation(cluster).contains("the data in the image's VOLUME"));
+    assert!(cluster.running("shop").iter().all(|row| row["NodeName"] != first));
+
+    cluster.cli("s1", &["node", "drain", "-enable", "-yes", "-detach", &cluster.node_id(second)]);
     cluster.wait("the report of the loss", |cluster| cluster.get("/v1/alerts").to_string().contains("Job shop has lost data"));
-    cluster.start(first);
-    let lost = cluster.agent(first).data_dir().join("alloc/lost-volumes");
+    cluster.start(second);
+    let copies = |cluster: &Cluster| cluster.get("/v1/volumes/copies").as_array().cloned().expect("a list");
     cluster.wait("the kept copy", |cluster| {
         cluster.cli("s1", &["system", "gc"]);
-        let mut kept = fs::read_dir(&lost).into_iter().flatten().flatten();
-        kept.any(|entry| fs::read_to_string(entry.path().join("db/%2Fdata/runs")).is_ok_and(|runs| runs.lines().count() == 3))
+        copies(cluster).iter().any(|copy| copy["Name"] == "shop.db.0.data" && copy["NodeName"] == second)
     });
+    assert!(copies(&cluster).iter().all(|copy| copy["NodeName"] == second), "the first node has handed its data on");
 }

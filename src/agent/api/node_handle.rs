@@ -259,6 +259,10 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
+    fn release_data(&self, alloc: AllocId) -> PendingResult<'_, ()> {
+        async move { self.0.release_data(alloc).await.map_err(error_of) }.boxed()
+    }
+
     fn data(&self, alloc: AllocId, is_for_copier: bool) -> PendingResult<'_, ByteStream> {
         async move { Ok(pieces(self.0.data(alloc, is_for_copier).await.map_err(error_of)?, u64::MAX)) }.boxed()
     }

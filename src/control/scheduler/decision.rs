@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::absent_data;
 use super::budget::Obstacle;
 use super::deployment;
 use super::downloads;
@@ -17,7 +18,6 @@ use super::move_order::Moves;
 use super::node_reverts;
 use super::node_steps::NodeSteps;
 use super::packing::Fleet;
-use super::rebooting;
 use super::reconcile::{self, ChangeCounts, Comparison, Context, GroupChanges, Placeability, StopOrder, WaitingAllocation};
 use super::removed_groups;
 use super::same_node::{SameNode, groups_on_its_node};
@@ -259,7 +259,7 @@ impl Scheduler {
         }
         let silent: Vec<_> = reconciled.iter().flat_map(|group| &group.changes.silent).cloned().collect();
         let unsteady = UnsteadyNodes::of(view, &self.fleet, &silent, now);
-        let withheld = rebooting::withhold(&context, same_node.as_ref(), &allocations, &mut reconciled);
+        let withheld = absent_data::withhold(&context, same_node.as_ref(), &mut reconciled);
         self.place_all(&context, due.primary.id, seed, reconciled, same_node, &unsteady, &members, &stopping, &mut budget, &mut decision);
         if let Some(step) = &staged {
             step.count_placements(&job, &mut decision);

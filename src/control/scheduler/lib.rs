@@ -16,6 +16,7 @@
 //! starts from what [`Scheduler::observe`] read, so a plan that is never applied has no effect. A caller that makes the next plan before
 //! this one is applied reports this one with [`Scheduler::expect`]: its placements then count as taken.
 
+mod absent_data;
 mod apply_decision;
 pub mod budget;
 mod decision;
@@ -41,7 +42,6 @@ mod preempt;
 mod queue;
 mod quota;
 mod rebalance;
-mod rebooting;
 mod reconcile;
 mod removed_groups;
 mod same_node;

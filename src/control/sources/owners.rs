@@ -78,6 +78,8 @@ pub struct Released {
 pub enum PreviewPart {
     Job(Text),
     Volume(VolumeId),
+    /// The id of the files that one of its containers has left.
+    Copy(String),
     Variable(Text),
 }
 

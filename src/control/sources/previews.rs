@@ -12,11 +12,15 @@ use pannier_gitops::directory::{Directory, Object};
 use pannier_gitops::git::{GitError, Reference};
 use pannier_model::claim::Claim;
 use pannier_model::source::{GitReference, Preview, PreviewSettings, Source, SourceSettings, SourceStatus, SyncOptions, SyncStage};
-use pannier_model::{JobKey, Text};
+use pannier_model::volume_copy::VolumeCopy;
+use pannier_model::{Allocation, JobKey, Text};
 use pannier_state::objects::Write;
 use pannier_state::requests::{Request as _, Responder};
 use pannier_state::{Command, Crossing, State};
+use pannier_util::clock::Timestamp;
 use pannier_util::glob;
+
+const COPY_REPORT_TIME: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// A longer name leaves no room for those of services, which have at most 63 characters together with it.
 const MAX_PROJECT: usize = 36;
@@ -232,6 +236,19 @@ fn has_waiting_branch(context: &Context, parent: &Source, branches: &BTreeMap<St
     branches.keys().any(|branch| state.previews_of(parent).all(|child| branch_of(child) != branch))
 }
 
+/// Whether the copy has files that a node has set aside for this job.
+fn is_left_by_job(state: &State, copy: &VolumeCopy, job: &JobKey) -> bool {
+    let Some(recorded) = copy.recorded().filter(|volume| volume.is_deleted() && state.volume(volume.id).is_none()) else { return false };
+    recorded.namespace == job.namespace && recorded.creator.as_ref().is_some_and(|creator| creator.job == job.id)
+}
+
+/// Whether the node of an ended container is about to report the data from the `VOLUME` of its image.
+fn awaits_copy(state: &State, row: &Allocation) -> bool {
+    row.has_written_image_volume()
+        && Timestamp::now().waited_since(row.modify_time) < COPY_REPORT_TIME
+        && !state.listed_copies().any(|listed| listed.copy.volume.is_left_by(row.id))
+}
+
 /// Takes the next step of the removal.
 pub(super) async fn remove(context: &Context, source: &Source) -> Result<(), Failure> {
     let state = context.server.store().load();
@@ -240,12 +257,14 @@ pub(super) async fn remove(context: &Context, source: &Source) -> Result<(), Fai
     let mut parts = Vec::new();
     if state.job(&key).is_some() {
         parts.push(PreviewPart::Job(source.name.clone()));
-    } else if state.allocations_of_job(&key).any(|row| !row.is_client_terminal()) {
+    } else if state.allocations_of_job(&key).any(|row| !row.is_client_terminal() || awaits_copy(&state, row)) {
         return Ok(());
     } else {
         let volumes =
             state.volumes().filter(|row| row.namespace == source.namespace && !row.is_deleted() && is_own_volume(name, &row.name));
         parts.extend(volumes.map(|volume| PreviewPart::Volume(volume.id)));
+        let copies = state.listed_copies().filter(|listed| is_left_by_job(&state, listed.copy, &key));
+        parts.extend(copies.filter(|listed| !listed.is_discarded()).map(|listed| PreviewPart::Copy(listed.id())));
         let prefix = variable_prefix(name);
         let variables = state.variables(&prefix).filter(|row| row.key.namespace == source.namespace);
         parts.extend(variables.map(|row| PreviewPart::Variable(row.key.path.clone())));

@@ -1,6 +1,7 @@
 //! The driver `docker` of a simulated machine.
 
 use std::fs::File;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::tasks::{Role, Status, Task};
 use pannier_images::Image;
 use pannier_model::{ConfigValue, DriverInfo};
 use pannier_runtime::driver::{ConfigProblem, FileView, StartError, TaskContext, TaskDriver};
+use pannier_runtime::kept_root;
 use pannier_runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 use pannier_util::sync::lock;
 
@@ -66,10 +68,23 @@ impl FakeHost {
         Ok(())
     }
 
+    fn own_files(&self, context: &TaskContext) -> std::io::Result<Option<PathBuf>> {
+        let world = self.context.world();
+        let app = world.app(world.releases[release_of(context)].app);
+        let directory = match role_of(context) {
+            Role::Main if app.has(Feature::ImageVolume) => kept_root::volumes(&context.alloc_dir).join(&context.task).join("%2Fdata"),
+            Role::Main if app.has(Feature::StickyDisk) => context.alloc_dir.join("alloc/data"),
+            _ => return Ok(None),
+        };
+        std::fs::create_dir_all(&directory)?;
+        Ok(Some(directory))
+    }
+
     fn task(&self, context: &TaskContext) -> std::io::Result<Task> {
         let release = release_of(context);
         let volume = if context.sandbox.volumes.is_empty() { None } else { context.sandbox.writable_volumes.first() };
         let records = volume.map(|path| File::options().read(true).append(true).create(true).open(path.join(RECORDS))).transpose()?;
+        let own_files = self.own_files(context)?;
         Ok(Task {
             machine: self.machine,
             app: self.context.world().releases[release].app,
@@ -82,6 +97,7 @@ impl FakeHost {
             device: context.env.get("PANNIER_DEVICE_IDS").cloned(),
             order: context.env.get("NOMAD_META_order").cloned(),
             records: records.map(Arc::new),
+            own_files,
             leases: Vec::new(),
             started_at: Duration::ZERO,
             exits_at: Duration::ZERO,

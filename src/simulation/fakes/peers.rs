@@ -14,8 +14,8 @@ use crate::scenario::Feature;
 use crate::world::machine_of;
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::volume_move::PassRequest;
-use pannier_model::{AllocId, NodeId, VolumeId};
-use pannier_node::{DataStream, NoData, OtherNodes};
+use pannier_model::{AllocId, NodeId, NodeStatus, VolumeId};
+use pannier_node::{DataStream, NoData, NodeError, OtherNodes};
 use pannier_rpc::RpcError;
 use pannier_rpc::results::{ResultCall, ResultResponse};
 use pannier_server::restarts::{NodeRestarts, OrderError, RestartOrder};
@@ -38,6 +38,8 @@ pub enum PeerRequest {
     Restart(AllocId),
     Results(ResultCall),
     DeleteResults(Vec<AllocId>),
+    Data(AllocId),
+    ReleaseData(AllocId),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,6 +76,16 @@ pub async fn respond(host: Arc<FakeHost>, request: PeerRequest) -> Result<Vec<u8
             pannier_codec::encode(&response).map_err(failed)
         }
         PeerRequest::DeleteResults(allocations) => node.delete_results(allocations).await.map(|()| Vec::new()).map_err(failed),
+        PeerRequest::Data(allocation) => {
+            let mut bytes = Vec::new();
+            match node.data(allocation, true).await {
+                // An empty response stands for this error.
+                Err(NodeError::StillRuns(_)) => {}
+                data => drop(data.map_err(failed)?.read_to_end(&mut bytes).map_err(failed)?),
+            }
+            Ok(bytes)
+        }
+        PeerRequest::ReleaseData(allocation) => node.release_data(allocation).await.map(|()| Vec::new()).map_err(failed),
         PeerRequest::Piece => Ok(Vec::new()),
     }
 }
@@ -86,6 +98,13 @@ pub(super) async fn gather(data: DataStream) -> Result<Vec<u8>, RpcError> {
 impl FakeHost {
     async fn ask(&self, node: NodeId, request: PeerRequest) -> Result<Vec<u8>, RpcError> {
         self.context.network.channel(Address::Node(self.machine), Address::Node(machine_of(node))).call(PATH, request, TIMEOUT).await
+    }
+
+    async fn ask_node_of(&self, allocation: AllocId, request: PeerRequest) -> Result<Vec<u8>, NoData> {
+        let state = Arc::clone(&self.context.world().state);
+        let node = state.allocation(allocation).and_then(|row| state.node(row.node_id)).filter(|node| node.status == NodeStatus::Ready);
+        let node = node.ok_or_else(|| NoData::Unreachable("its node is away".to_owned()))?;
+        self.ask(node.id, request).await.map_err(|error| NoData::Unreachable(error.to_string()))
     }
 
     async fn ask_as_server(&self, node: NodeId, request: PeerRequest) -> Result<Vec<u8>, RpcError> {
@@ -143,8 +162,15 @@ impl NodeResults for FakeHost {
 }
 
 impl OtherNodes for FakeHost {
-    fn data_of(&self, _: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>> {
-        Box::pin(ready(Err(NoData::Unreachable("simulated allocations leave no data".to_owned()))))
+    fn data_of(&self, allocation: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>> {
+        Box::pin(async move {
+            let bytes = self.ask_node_of(allocation, PeerRequest::Data(allocation)).await?;
+            if bytes.is_empty() { Err(NoData::StillRuns) } else { Ok(stream::once(ready(Ok(bytes.into()))).boxed()) }
+        })
+    }
+
+    fn release_data_of(&self, allocation: AllocId) -> BoxFuture<'_, Result<(), NoData>> {
+        Box::pin(async move { self.ask_node_of(allocation, PeerRequest::ReleaseData(allocation)).await.map(drop) })
     }
 
     fn pass_of(&self, source: NodeId, request: PassRequest) -> BoxFuture<'_, Result<DataStream, NoData>> {

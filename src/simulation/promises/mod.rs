@@ -8,6 +8,7 @@ pub mod confirmed;
 pub mod consensus;
 pub mod data;
 mod held;
+pub mod kept;
 pub mod no_worse;
 pub mod order;
 pub mod owned;
@@ -87,6 +88,9 @@ pub enum Breach {
     OldBoxRuns,
     OldBoxLosesData,
     NotReplaced,
+    StartedEmpty,
+    FilesDeleted,
+    FilesHidden,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -109,7 +113,8 @@ impl Breach {
             TooManyStopped | TooManyRunning | StoppedWhileNeeded | StoppedForUnprovedRelease | NeedlessRestart => "planned",
             HeldNodeChanged | StageSkipped | WindowIgnored => "held",
             MixedReleases | OpenRelease | BadReleaseStays | UntrueOutcome | StartedBeforeDependency | StepKilled => "whole",
-            TwoWriters | OlderData => "one writer",
+            TwoWriters | OlderData | StartedEmpty => "one writer",
+            FilesDeleted | FilesHidden => "kept",
             LossWithoutCause | LossUnstated | LossUnderstated => "bounded loss",
             SuspendedWithoutCause => "no worse",
             StartedUnprepared | TooFewInstances | TooManyInstances | UnfinishedRun | Unsettled | NotSpread => "recovers",

@@ -114,6 +114,9 @@ fn can_run(world: &World, app: usize, instance: u32) -> bool {
     if !world.living_machines().any(|machine| world.can_have_images(machine, app)) {
         return false;
     }
+    if super::kept::is_on(world, app, instance, death.machine) {
+        return false;
+    }
     let has_volume = world.app(app).has(Feature::Volume) || world.app(app).has(Feature::SharedVolume);
     let Some(volume) = world.volume(app, instance).filter(|volume| has_volume && machine_of(volume.node) == death.machine) else {
         return true;

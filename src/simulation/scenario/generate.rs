@@ -64,7 +64,19 @@ impl Scenario {
         scenario.add_upgrades(rng);
         scenario.add_sources();
         scenario.draw_settings(rng);
+        scenario.add_own_files(rng);
         scenario
+    }
+
+    /// Lets some services keep files outside of volumes.
+    fn add_own_files(&mut self, rng: &mut Rng) {
+        for app in &mut self.apps {
+            let feature = rng.pick(&[Feature::ImageVolume, Feature::StickyDisk]);
+            app.features.insert(feature);
+            if !rng.per_mille(600) || !app.is_valid() {
+                app.features.remove(&feature);
+            }
+        }
     }
 
     /// Makes some failovers manual, cancels some switches, and leaves some sites only two machines.

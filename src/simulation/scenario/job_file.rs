@@ -176,6 +176,7 @@ impl JobFile<'_> {
                 self.with(LostAfter, &block("disconnect", &[&self.app.settings.lost_after.line("lost_after")])),
                 self.with(Volume, &self.volume()),
                 self.with(SharedVolume, &self.volume()),
+                self.with(StickyDisk, &block("ephemeral_disk", &["sticky = true", "migrate = true"])),
                 &self.second_volume(),
                 &self.main_task(),
                 self.with(Hooks, &self.task("prepare", &[r#"lifecycle { hook = "prestart" }"#])),
@@ -239,7 +240,9 @@ impl JobFile<'_> {
     }
 
     pub(super) fn task(&self, name: &str, lines: &[&str]) -> String {
-        let config = format!(r#"config {{ image = "registry.test/app:{}" }}"#, self.release);
+        let image = format!(r#"image = "registry.test/app:{}""#, self.release);
+        let kept = if name == "main" { self.with(ImageVolume, "keep_rootfs = true\nkeep_volumes = true") } else { "" };
+        let config = block("config", &[&image, kept]);
         let kill_timeout = self.app.settings.kill_timeout.line("kill_timeout");
         block(&format!("task {name:?}"), &[r#"driver = "docker""#, &config, &kill_timeout, &lines.join("\n")])
     }

@@ -101,6 +101,10 @@ pub enum Feature {
     Source,
     /// It runs at one site, whose box is replaced. Only `Scenario::of_replaced_box` gives a job this.
     ReplacedBox,
+    /// Its tasks write to the `VOLUME` of their image, which passes to their successors as in a Compose project.
+    ImageVolume,
+    /// Its tasks write to a disk with `sticky` and `migrate`.
+    StickyDisk,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -259,6 +263,19 @@ impl App {
             Source => self.kind.serves() && !self.has(Edge),
             ReplacedBox => self.kind == Kind::System && self.has(Volume) && self.has(Backup),
             Volume | Backup if self.has(ReplacedBox) => true,
+            ImageVolume | StickyDisk => {
+                let others = [
+                    Volume,
+                    SharedVolume,
+                    Project,
+                    Canary,
+                    BlueGreen,
+                    Hooks,
+                    Edge,
+                    if feature == StickyDisk { ImageVolume } else { StickyDisk },
+                ];
+                is_service && !self.is_staged() && !others.iter().any(|other| self.has(*other))
+            }
             Volume => has_count,
             Standby | Backup | LargeData => is_service && self.has(Volume),
             ImportedImage | ManualFailover => self.has(Standby),

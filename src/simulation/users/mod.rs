@@ -20,11 +20,15 @@ use self::client::Client;
 use self::neighbours::Neighbours;
 use self::owner::Owner;
 use crate::executor::Executor;
+use crate::os::START_TIME;
 use crate::promises::{sources, whole};
 use crate::rng::Rng;
 use crate::scenario::job_file::release_of;
 use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, NeighbourAct, NodeAct};
 use crate::world::{Context, Episode, World};
+use pannier_server::garbage::{self, GarbageConfig};
+use pannier_state::Command;
+use pannier_state::command::Collected;
 
 /// The owners give up after this many corrections, so that a simulation ends.
 const MAX_CORRECTIONS: usize = 4;
@@ -81,6 +85,17 @@ impl Users {
                 self.spawn(async move { owner.lock().await.audit_batches().await });
             }
         }
+    }
+
+    /// Removes the ended allocations, as `system gc` does.
+    pub fn collect_allocations(&self) {
+        let client = Arc::clone(&self.client);
+        let world = self.client.context.world();
+        let Collected { allocations, .. } = garbage::collect(&world.state, &GarbageConfig::default().everything(), START_TIME + world.now);
+        let has_files = |id: &_| world.tasks.iter().any(|task| task.allocation == *id && task.own_files.is_some());
+        let collected = Collected { allocations: allocations.into_iter().filter(has_files).collect(), ..Collected::default() };
+        drop(world);
+        self.spawn(async move { drop(client.submit(Command::CollectGarbage { collected }).await) });
     }
 
     /// A bad release is a fault that only its owner can end, unless the cluster has promised to go back.

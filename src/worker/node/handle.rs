@@ -23,6 +23,7 @@ use super::shared::Shared;
 use super::storage::alloc_dir::AllocDir;
 use super::storage::anonymous_volumes::{self, remote};
 use super::storage::files::AllocFiles;
+use super::storage::left_files;
 use super::storage::remote_disk;
 use super::storage::transfer::{DataStream, OtherNodes};
 use super::tasks::secrets_dir;
@@ -154,6 +155,21 @@ impl NodeHandle {
             None => remote_disk::send(&dirs, is_for_copier),
         };
         sent.map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
+    }
+
+    /// Records that the successor has got [`Self::data`]. Those files are then removed with their allocation.
+    pub async fn release_data(&self, alloc: AllocId) -> Result<(), NodeError> {
+        let view = self.runners.view(alloc).ok_or(NodeError::UnknownAllocation(alloc))?;
+        if !view.over {
+            return Err(NodeError::StillRuns(alloc));
+        }
+        let (dirs, kind) = if remote::are_sent(&view.assignment) {
+            let earlier = anonymous_volumes::predecessors(&view.assignment, || self.allocations().into_iter());
+            (remote::holder(&self.shared, &view, &earlier), left_files::Kind::ImageVolume)
+        } else {
+            (self.dirs(alloc)?, left_files::Kind::StickyDisk)
+        };
+        left_files::note_handed_on(&dirs, kind).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
     }
 
     /// One pass of the copier over a volume that moves away from this node.

@@ -140,9 +140,11 @@ impl Node {
         }
         let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect();
         shared.runtime.sweep(&shared.config.run_root(), &known_runs).await;
-        KeptDisks::of(&shared.config).remove_taken(&known_allocs);
+        KeptDisks::of(&shared.config).remove_taken(&shared, &known_allocs);
         let unjournalled = Unjournalled::find(&shared.config, &known_allocs);
-        super::storage::anonymous_volumes::lost::remove_expired(&shared.config.alloc_root());
+        if let Err(error) = super::storage::left_files::set_aside_earlier(&shared) {
+            tracing::warn!(%error, "cannot move the kept volumes of images to the node's volumes; they stay in place");
+        }
         // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
         for (runner, handle) in restored.iter().filter(|(_, handle)| handle.view().over) {
             secrets_dir::unmount(AllocDir::new(&shared.config.alloc_root(), runner.id()).root());

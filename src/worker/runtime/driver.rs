@@ -72,6 +72,8 @@ pub struct TaskContext {
     pub is_offline_restart: bool,
     /// While this number stays the same, the namespace was not deleted and created again. `None`: the node cannot tell.
     pub namespace_stay: Option<u64>,
+    /// The anonymous volumes of a container outlive this start, also without `keep_rootfs`.
+    pub has_lasting_volumes: bool,
     pub events: EventSink,
 }
 

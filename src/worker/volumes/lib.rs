@@ -11,6 +11,7 @@ pub mod disk;
 mod error;
 pub mod identity;
 pub mod image;
+mod intake;
 mod local_snapshots;
 pub mod mkdir;
 pub mod plugin;

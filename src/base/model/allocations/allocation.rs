@@ -467,16 +467,26 @@ impl TaskState {
         restart.details.get(crate::event_kind::FAILURES_DETAIL)?.parse().ok()
     }
 
-    /// Appends an event, keeping the newest ten. Reports of lost data and blocked writes stay, because alerts depend on them.
+    /// Appends an event, keeping the newest ten. Reports of lost data, of a written `VOLUME` and of blocked writes stay, because alerts
+    /// and placements depend on them.
     pub fn push(&mut self, event: TaskEvent) {
         const MAX_EVENTS: usize = 10;
-        self.events.push(event);
+        if !event.reports_written_volume() {
+            self.events.push(event);
+        } else if !self.reports_written_volume() {
+            // The last event says what the task does now, so it stays the last one.
+            let time = self.events.last().map_or(event.time, |last| last.time);
+            self.events.insert(self.events.len().saturating_sub(1), TaskEvent { time, ..event });
+        }
         if self.events.len() > MAX_EVENTS {
-            let mut oldest = usize::from(self.events[0].reports_lost_data());
             let last_block = self.events.iter().rposition(|event| *event.kind == *crate::event_kind::WRITES_BLOCKED);
-            if last_block == Some(oldest) && self.is_write_blocked() {
-                oldest += 1;
-            }
+            let first_loss = self.events.iter().position(TaskEvent::reports_lost_data);
+            let stays = |position: usize| {
+                Some(position) == first_loss
+                    || self.events[position].reports_written_volume()
+                    || (Some(position) == last_block && self.is_write_blocked())
+            };
+            let oldest = (0..MAX_EVENTS).find(|position| !stays(*position)).unwrap_or_default();
             self.events.remove(oldest);
         }
     }

@@ -3,7 +3,7 @@
 //! A cause is stored as a code in the details of the event. Earlier releases ignore the code. A new field of the event would keep them from
 //! reading the node's journal when an upgrade is rolled back.
 
-use crate::{TaskEvent, event_kind};
+use crate::{Allocation, TaskEvent, TaskState, event_kind};
 
 /// The key of the code in the details.
 pub const CAUSE_DETAIL: &str = "cause";
@@ -41,10 +41,12 @@ pub enum EventCause {
     ShutdownWithData,
     /// The task cannot start before its predecessor on another node has ended.
     AwaitsPredecessor,
+    /// A `VOLUME` of the image has data that a replacement has to get.
+    ImageVolumeWritten,
 }
 
 impl EventCause {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::DisconnectedTooLong,
         Self::RanTooLong,
         Self::TemplateChanged,
@@ -61,6 +63,7 @@ impl EventCause {
         Self::Warning,
         Self::ShutdownWithData,
         Self::AwaitsPredecessor,
+        Self::ImageVolumeWritten,
     ];
 
     /// The stored form. It never changes.
@@ -82,6 +85,7 @@ impl EventCause {
             Self::Warning => "warning",
             Self::ShutdownWithData => "shutdown_with_data",
             Self::AwaitsPredecessor => "awaits_predecessor",
+            Self::ImageVolumeWritten => "image_volume_written",
         }
     }
 
@@ -121,14 +125,36 @@ impl EventCause {
             Self::StickyDiskLost => message.starts_with(event_kind::DISK_LOST_MESSAGE),
             Self::Warning => message.starts_with("Warning:"),
             Self::AwaitsPredecessor => message.starts_with("Copying the image's VOLUME from"),
-            Self::DiskFilled | Self::Unhealthy | Self::KillTimeout | Self::KillRequested | Self::LeaseRevoked | Self::ShutdownWithData => {
-                false
-            }
+            Self::DiskFilled
+            | Self::Unhealthy
+            | Self::KillTimeout
+            | Self::KillRequested
+            | Self::LeaseRevoked
+            | Self::ShutdownWithData
+            | Self::ImageVolumeWritten => false,
         }
     }
 }
 
+impl Allocation {
+    /// Whether its node has reported data in a `VOLUME` of an image.
+    pub fn has_written_image_volume(&self) -> bool {
+        let mut events = self.task_states.values().flat_map(|task| &task.events);
+        events.any(|event| event.reports_written_volume() || EventCause::of(event) == Some(EventCause::ShutdownWithData))
+    }
+}
+
+impl TaskState {
+    pub fn reports_written_volume(&self) -> bool {
+        self.events.iter().any(TaskEvent::reports_written_volume)
+    }
+}
+
 impl TaskEvent {
+    pub fn reports_written_volume(&self) -> bool {
+        self.details.get(CAUSE_DETAIL).is_some_and(|code| **code == *EventCause::ImageVolumeWritten.code())
+    }
+
     pub fn reports_lost_data(&self) -> bool {
         EventCause::of(self).is_some_and(EventCause::is_loss_of_data)
     }
@@ -167,9 +193,29 @@ mod tests {
             "warning",
             "shutdown_with_data",
             "awaits_predecessor",
+            "image_volume_written",
         ];
         let causes = released.map(|code| EventCause::of_parts("Warning: reworded", |_| Some(code)));
         assert_eq!(causes, EventCause::ALL.map(Some));
+    }
+
+    #[test]
+    fn a_written_volume_is_reported_once_and_outlasts_later_events() {
+        let event = |cause: EventCause| {
+            let details = [(CAUSE_DETAIL.into(), cause.code().into())].into();
+            let body = crate::task_event::EventBody { kind: event_kind::DRIVER.into(), message: "".into(), details, fails_task: false };
+            TaskEvent { time: Default::default(), body: body.into() }
+        };
+        let mut task = TaskState::default();
+        for _ in 0..20 {
+            task.push(event(EventCause::Unhealthy));
+            task.push(event(EventCause::ImageVolumeWritten));
+            assert_eq!(task.events.last().and_then(EventCause::of), Some(EventCause::Unhealthy));
+        }
+        task.push(event(EventCause::Unhealthy));
+        assert_eq!(task.events.len(), 10);
+        assert!(task.events[0].reports_written_volume());
+        assert!(!task.events[1..].iter().any(TaskEvent::reports_written_volume));
     }
 
     #[test]

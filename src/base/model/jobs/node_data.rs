@@ -10,6 +10,26 @@ enum Source<'a> {
 }
 
 impl Task {
+    /// The names of the writable volumes in its `config` of which each node has its own.
+    pub fn node_local_volumes(&self) -> impl Iterator<Item = &str> {
+        let has_driver_options = |mount: &&crate::ConfigValue| {
+            let mut drivers = mount.blocks("volume_options").iter().flat_map(|options| options.blocks("driver_config"));
+            drivers.any(|driver| !driver.blocks("options").is_empty())
+        };
+        let mounts = self.config.blocks("mount").iter().chain(self.config.blocks("mounts"));
+        let volumes = mounts.filter(|mount| matches!(mount.text("type"), "" | "volume") && !mount.is_true("readonly"));
+        let long = volumes.filter(move |mount| !has_driver_options(mount)).map(|mount| mount.text("source"));
+        // Without a driver, the source in the short form is a path.
+        let listed = if self.config.text("volume_driver").is_empty() { &[] } else { self.config.blocks("volumes") };
+        let short = listed.iter().filter_map(|volume| {
+            let mut parts = volume.as_str()?.split(':');
+            let source = parts.next()?;
+            let is_read_only = parts.nth(1).is_some_and(|options| options.split(',').any(|option| option == "ro"));
+            (!is_read_only && !source.contains('/')).then_some(source)
+        });
+        long.chain(short).filter(|name| !name.is_empty())
+    }
+
     /// Whether its mounts have settings that nodes know since 0.17.
     pub fn has_mounts_of_0_17(&self) -> bool {
         let mounts = self.config.blocks("mount").iter().chain(self.config.blocks("mounts"));

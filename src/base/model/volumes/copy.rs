@@ -2,12 +2,14 @@
 //!
 //! The cluster's state can be older than the disks, because a snapshot may have replaced it. So each copy has a record on its disk, and
 //! each node reports its copies.
+//!
+//! The files that an allocation leaves behind are copies, too. Their records name deleted volumes that the state has never had.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeId, Text, Volume, VolumeId};
+use crate::{AllocId, NodeId, Text, Volume, VolumeId};
 use pannier_util::clock::Timestamp;
 
 /// A volume and the number of one of its copies.
@@ -23,7 +25,7 @@ pub struct CopyRecord {
     /// The generation that has taken the place of this copy; 0: the node knows of none.
     pub replaced_by: u32,
     /// A standby's copy has what was written until this time. `None` while the copy is being renewed, because each change of a report
-    /// is a write to the state.
+    /// is a write to the state. For the files of an allocation, it is the time at which they were set aside.
     #[serde(default)]
     pub copied_at: Option<Timestamp>,
 }
@@ -54,6 +56,20 @@ pub struct NodeCopies {
     pub expired: Vec<Text>,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+/// The bits that the id of a volume has in common with the allocation that has left its files. Short ids show only the others.
+const BITS_OF_ALLOCATION: u128 = u128::MAX >> 32;
+
+impl VolumeId {
+    /// A new id for files that this allocation leaves behind.
+    pub fn random_for(allocation: AllocId) -> Self {
+        Self((Self::random().0 & !BITS_OF_ALLOCATION) | (allocation.0 & BITS_OF_ALLOCATION))
+    }
+
+    pub fn is_left_by(self, allocation: AllocId) -> bool {
+        self.0 & BITS_OF_ALLOCATION == allocation.0 & BITS_OF_ALLOCATION
+    }
 }
 
 impl VolumeCopy {

@@ -262,8 +262,8 @@ fn lost_data(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
     let is_lost = EventCause::of(event) == Some(EventCause::ImageVolumeLost);
     let cause = match is_lost {
         true => format!(
-            "{} began empty on {}, because its former node could not send the image's VOLUME. If that node returns, it keeps the files \
-             for 30 days: in alloc/*.roots of its data directory, and later in alloc/lost-volumes. A named volume would wait for its node",
+            "{} began empty on {}, because its former node could not send the image's VOLUME. If that node returns, it keeps the files: \
+             `pannier volume copies` lists them once their allocation is collected",
             row.group, row.node_name
         ),
         false => format!("{} on {}: {}", row.group, row.node_name, event.message.trim_start_matches("Warning: ")),

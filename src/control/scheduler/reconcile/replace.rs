@@ -80,9 +80,10 @@ impl Replacements<'_, '_> {
 
     /// The last allocation of an instance, if it was stopped before its successor had a place. It has the volumes of the image.
     fn stopped_for_move(&self, index: u32) -> Option<Arc<Allocation>> {
-        use StopReason::{AddressChanged, Migrating, NodeLost, NodeUnfit, Updated, VolumeTaken};
+        use StopReason::{AddressChanged, DisconnectedTooLong, Migrating, NodeLost, NodeUnfit, Updated, VolumeTaken};
         let last = self.last_of(index).filter(|row| row.history.next.is_none())?;
-        matches!(StopReason::of(last)?, AddressChanged | Migrating | NodeLost | NodeUnfit | Updated | VolumeTaken).then(|| Arc::clone(last))
+        matches!(StopReason::of(last)?, AddressChanged | DisconnectedTooLong | Migrating | NodeLost | NodeUnfit | Updated | VolumeTaken)
+            .then(|| Arc::clone(last))
     }
 
     /// Asks for `wanted` canaries beside the other instances, with the names of the instances that they will replace.

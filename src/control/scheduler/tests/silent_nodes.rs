@@ -6,7 +6,6 @@ use super::*;
 use crate::testing::{group, node};
 use pannier_model::event_cause::{CAUSE_DETAIL, EventCause};
 use pannier_model::node::{NodeEvent, NodeEventKind};
-use pannier_model::standby::BOOT_TIME;
 use pannier_model::task_event::EventBody;
 use pannier_model::{AllocClientStatus, ConfigValue, NodeStatus, TaskEvent, TaskState};
 
@@ -51,14 +50,14 @@ fn a_stopped_instance_on_a_disconnected_node_is_unknown() {
     }
 }
 
-/// Two groups have run on node 1, which has shut down with the data of `db`. Node 2 is free.
-fn rebooting(same_node: bool) -> (FakeState, Arc<Job>) {
+/// Two groups have run on node 1, which is down with the data of `db`. Node 2 is free.
+fn with_absent_data(same_node: bool, cause: EventCause) -> (FakeState, Arc<Job>) {
     let mut state = FakeState::new(1);
     let mut db = group("db", 1);
     db.tasks[0].config = ConfigValue::Map([("keep_volumes".to_owned(), ConfigValue::Bool(true))].into());
     let registered = state.register(Job { same_node, groups: vec![group("web", 1), db].into(), ..job("j", 1) });
     run(&mut state, &registered);
-    let details = [(CAUSE_DETAIL.into(), EventCause::ShutdownWithData.code().into())].into();
+    let details = [(CAUSE_DETAIL.into(), cause.code().into())].into();
     let body = Arc::new(EventBody { kind: "Killing".into(), message: "".into(), details, fails_task: false });
     let task = TaskState { events: vec![TaskEvent { time: NOW, body }], ..TaskState::default() };
     let writer = state.live(&registered.key).into_iter().find(|allocation| *allocation.group == *"db").unwrap();
@@ -72,17 +71,17 @@ fn rebooting(same_node: bool) -> (FakeState, Arc<Job>) {
 }
 
 #[test]
-fn data_in_the_volume_of_an_image_is_awaited_for_the_time_of_a_boot() {
-    for (same_node, waiting) in [(true, 2), (false, 1)] {
-        let (mut state, registered) = rebooting(same_node);
+fn data_in_the_volume_of_an_image_is_awaited_without_a_limit() {
+    use EventCause::{ImageVolumeWritten, ShutdownWithData};
+    for (same_node, cause, waiting) in [(true, ImageVolumeWritten, 2), (false, ImageVolumeWritten, 1), (true, ShutdownWithData, 2)] {
+        let (mut state, registered) = with_absent_data(same_node, cause);
         let plan = run(&mut state, &registered);
         assert_eq!(placed(&plan), 2 - waiting);
         assert_eq!(plan.stops.len(), placed(&plan) as usize);
-        assert!(blocked(&state)[0].failed_groups["db"].missing[0].what.contains("has shut down"));
+        assert!(blocked(&state)[0].failed_groups["db"].missing[0].what.contains("VOLUME of db"));
 
-        let later = NOW + BOOT_TIME;
-        let timer = state.evaluations.values().find(|evaluation| evaluation.wait_until == Some(later)).cloned().unwrap();
-        assert_eq!(placed(&plan_of(&state, &[timer], later)), waiting);
+        let waiting_evaluation = Arc::new(pannier_model::Evaluation::clone(&blocked(&state)[0]));
+        assert_eq!(placed(&plan_of(&state, &[waiting_evaluation], NOW + Duration::from_secs(30 * 24 * 3600))), 0);
 
         state.edit_node(1, |node| node.status = NodeStatus::Ready);
         assert_eq!(placed(&run(&mut state, &registered)), 0, "the old instances go on");
@@ -90,8 +89,14 @@ fn data_in_the_volume_of_an_image_is_awaited_for_the_time_of_a_boot() {
 }
 
 #[test]
-fn a_drain_ends_the_wait_for_a_boot() {
-    let (mut state, registered) = rebooting(true);
+fn an_untouched_volume_of_an_image_holds_nothing() {
+    let (mut state, registered) = with_absent_data(true, EventCause::ImageVolumeUnmounted);
+    assert_eq!(placed(&run(&mut state, &registered)), 2);
+}
+
+#[test]
+fn a_drain_ends_the_wait_for_the_volume_of_an_image() {
+    let (mut state, registered) = with_absent_data(true, EventCause::ImageVolumeWritten);
     for allocation in state.live(&registered.key) {
         state.edit(allocation.id, |allocation| allocation.desired_transition.migrate = true);
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::{
-    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalId, Job, JobKey, JobStatus, JobType, Node, NodeId, NodeStatus,
+    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalId, Job, JobKey, JobStatus, JobType, Node, NodeId, NodeStatus, StopReason,
 };
 use pannier_state::State;
 use pannier_state::command::Collected;
@@ -18,13 +18,16 @@ use pannier_util::clock::Timestamp;
 /// A site that is closed for some weeks must keep its version until its window. A purged node would get the newest one at once.
 const FLEET_NODE_THRESHOLD: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// How long a row is kept after it has ended. The thresholds are Nomad's.
+/// How long a row is kept after it has ended. The thresholds are Nomad's, except that for stopped services.
 #[derive(Clone, Debug)]
 pub struct GarbageConfig {
     pub interval: Duration,
     pub eval_threshold: Duration,
     pub batch_eval_threshold: Duration,
+    /// For batch jobs.
     pub job_threshold: Duration,
+    /// For the other jobs. `None`: they stay until they are purged, because the cluster may have their only specification.
+    pub stopped_service_threshold: Option<Duration>,
     pub node_threshold: Duration,
     pub deployment_threshold: Duration,
     /// For records of runs, batches and unused input files. `system gc` does not shorten it.
@@ -43,6 +46,7 @@ impl Default for GarbageConfig {
             eval_threshold: hour,
             batch_eval_threshold: 24 * hour,
             job_threshold: 4 * hour,
+            stopped_service_threshold: None,
             node_threshold: 24 * hour,
             deployment_threshold: hour,
             run_retention: pannier_model::run::DEFAULT_RETENTION,
@@ -60,6 +64,7 @@ impl GarbageConfig {
             eval_threshold: Duration::ZERO,
             batch_eval_threshold: Duration::ZERO,
             job_threshold: Duration::ZERO,
+            stopped_service_threshold: Some(Duration::ZERO),
             node_threshold: Duration::ZERO,
             deployment_threshold: Duration::ZERO,
             ..*self
@@ -83,10 +88,11 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
         if job.is_template() && state.waiting_runs_of(&job.key) > 0 {
             continue;
         }
-        let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, config.job_threshold))
-            && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, config.job_threshold));
-        if is_quiet && is_older(job.submit_time, config.job_threshold) && !is_needed_for_rollback(state, job) && !state.reserves_routes(job)
-        {
+        let threshold = if job.job_type.is_batch() { Some(config.job_threshold) } else { config.stopped_service_threshold };
+        let Some(threshold) = threshold else { continue };
+        let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, threshold))
+            && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, threshold));
+        if is_quiet && is_older(job.submit_time, threshold) && !is_needed_for_rollback(state, job) && !state.reserves_routes(job) {
             collected.jobs.push(job.key.clone());
         }
     }
@@ -104,7 +110,9 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
         // version has last used the data of each instance.
         let is_in_release =
             || state.latest_deployment(&row.job.key).is_some_and(|latest| latest.progress.is_some() && latest.status.is_active());
-        let is_wanted = remembered.contains(&row.id) || (job.is_some_and(|job| job.staging.is_some() && (job.stop || is_in_release())));
+        let is_wanted = remembered.contains(&row.id)
+            || has_awaited_data(state, row)
+            || (job.is_some_and(|job| job.staging.is_some() && (job.stop || is_in_release())));
         let has_failed = row.client_status == AllocClientStatus::Failed && !job.is_some_and(|job| state.is_superseded(job, row));
         let may_be_replaced = has_failed && !row.is_server_terminal() && row.history.next.is_none() && !is_dead(&row.job.key);
         let is_in_restart = job.is_some_and(|job| crate::restarts::needs_allocation(state, job, row));
@@ -137,6 +145,15 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     // A node is removed together with its last allocations, or later.
     collected.nodes = expired_nodes(state, config, now).filter(|node| state.allocations_on_node(*node).all(|row| !kept(&row.id))).collect();
     collected
+}
+
+/// Whether its replacement may be waiting for the `VOLUME` of its image on an absent node. Without the row, that would start empty.
+fn has_awaited_data(state: &State, row: &Allocation) -> bool {
+    row.history.next.is_none()
+        && state.node(row.node_id).is_some_and(|node| node.status != NodeStatus::Ready)
+        && state.job(&row.job.key).is_some_and(|job| job.job_type == JobType::Service)
+        && StopReason::of(row) != Some(StopReason::NotNeeded)
+        && row.has_written_image_volume()
 }
 
 /// The nodes that have been down for too long. A node stays as long as it is held, or has the data of a volume.

@@ -117,6 +117,22 @@ fn allocations_go_once_nobody_wants_to_know_of_them() {
 }
 
 #[test]
+fn a_stopped_service_stays_unless_its_collection_is_asked_for() {
+    let (mut state, key, id) = cluster(JobType::Service, 500);
+    stop(&mut state, &key, id, ago(500));
+    state.report(id, AllocClientStatus::Complete, ago(500));
+    assert_eq!(collected(&state).jobs, []);
+    let configured = |hours: u64| GarbageConfig {
+        stopped_service_threshold: Some(std::time::Duration::from_secs(hours * 3600)),
+        ..GarbageConfig::default()
+    };
+    assert_eq!(collect(&state, &configured(501), NOW).jobs, []);
+    for config in [configured(500), GarbageConfig::default().everything()] {
+        assert_eq!(collect(&state, &config, NOW).jobs, std::slice::from_ref(&key));
+    }
+}
+
+#[test]
 fn an_interrupted_allocation_is_kept_until_its_successor_has_begun() {
     let mut state = State::default();
     let at = ago(5);

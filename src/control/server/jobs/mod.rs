@@ -11,6 +11,7 @@ mod reversion;
 mod runs;
 pub(crate) mod steps;
 pub(crate) mod tied_instances;
+mod turn;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,6 +120,7 @@ impl Server {
         trigger: EvalTrigger,
     ) -> Result<Registered, ServerError> {
         self.complete_version(&mut job).await?;
+        turn::require(&self.store().load(), &job)?;
         let now = Timestamp::now();
         let key = job.key.clone();
         let evaluation = self.evaluation_for(&job, trigger, eval_priority, now);

@@ -150,6 +150,11 @@ pub trait NodeApi: Send + Sync + 'static {
     /// The bytes from `offset` to the end, at most `limit`.
     fn read_file(&self, alloc: AllocId, path: String, offset: u64, limit: Option<u64>) -> BoxFuture<'_, Result<ByteStream, NodeError>>;
 
+    /// Records that the replacement has got [`Self::data`].
+    fn release_data(&self, alloc: AllocId) -> BoxFuture<'_, Result<(), NodeError>> {
+        Box::pin(std::future::ready(Err(NodeError::UnknownAllocation(alloc.to_string()))))
+    }
+
     /// The data of an ended allocation for its replacement on another node: a pass of the copier, or a tar archive.
     fn data(&self, alloc: AllocId, _is_for_copier: bool) -> BoxFuture<'_, Result<ByteStream, NodeError>> {
         Box::pin(std::future::ready(Err(NodeError::UnknownAllocation(alloc.to_string()))))

@@ -53,6 +53,7 @@ pub fn check_in_release(call: &Call, principal: &Principal, state: &State, job: 
             crate::jobs::credentials::REDACTED
         )));
     }
+    crate::volumes::node_local::check(state, job).map_err(|refusal| ApiError::bad_request(refusal.to_string()))?;
     let own_region = call.api.server.status().region;
     // `global` is Nomad's default and means the agent's region.
     if !["", "global", own_region.as_str()].contains(&&*job.region) {

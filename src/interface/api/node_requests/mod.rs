@@ -73,6 +73,13 @@ pub async fn data(call: Call) -> HandlerResult {
     Ok(framing::bytes(node.data(id, call.query.flag("copier", false)?).await?))
 }
 
+/// The node that runs the replacement sends this request when the data is on its disk.
+pub async fn release_data(call: Call) -> HandlerResult {
+    let (id, node) = node_of_allocation(&call).await?;
+    node.release_data(id).await?;
+    call.plain(&serde_json::json!({}))
+}
+
 /// One pass over a moving volume. The target of the move sends this request.
 pub async fn volume_pass(call: Call) -> HandlerResult {
     let volume = call.id("volume not found")?;

@@ -25,6 +25,7 @@ routes! {
     Get "/v1/client/allocation/{id}/exec" AllocExec(Allocation) Node [task command tty] node_requests::exec::not_a_socket => "Run a command inside a running task, over a WebSocket";
     Put "/v1/client/allocation/{id}/exec" AllocExec(Allocation) Node + Session [task command tty] (Optional<Binary>) -> Binary = node_requests::exec::exec => "The same, with the messages as lines of the request and response bodies";
     Get "/v1/client/allocation/{id}/snapshot" AllocMigrate(Allocation) Node [copier] -> Binary = node_requests::data => "Read the data of an ended allocation for its replacement";
+    Delete "/v1/client/allocation/{id}/snapshot" AllocMigrate(Allocation) Node node_requests::release_data => "Confirm that the replacement has this data, so that it is not kept";
     Get "/v1/client/metadata" NodeRead Node [node_id] -> NodeMetaResponse = node_requests::metadata => "Read a node's metadata";
     Put "/v1/client/metadata" NodeWrite Node [node_id] (NodeMetaRequest) -> NodeMetaResponse = node_requests::change_metadata => "Change a node's metadata while it runs";
     Get "/v1/client/gc" NodeWrite Node [node_id] node_requests::collect => "Remove the directories of a node's ended allocations";

@@ -6,6 +6,7 @@ pub mod delete;
 mod job_warnings;
 pub(crate) mod move_routes;
 pub mod moves;
+pub(crate) mod node_local;
 pub mod read;
 pub(crate) mod renames;
 pub(crate) mod routes;

@@ -22,7 +22,7 @@ pub(super) fn canary_warnings(job: &Job) -> Vec<String> {
         let has_canaries = group.update.as_ref().is_some_and(|update| update.canary > 0);
         if job.job_type == JobType::Service && group.ephemeral_disk.sticky && has_canaries {
             warnings.push(format!(
-                "a canary of the group {} starts with an empty sticky disk, and the files of the instance that it replaces are lost: \
+                "a canary of the group {} starts with an empty sticky disk, and the files of the instance that it replaces are set aside: \
                  set `canary = 0`, or keep the files in a volume",
                 group.name
             ));

@@ -5,6 +5,7 @@ use clap::{Args, ValueEnum};
 use serde_json::Value;
 
 use super::deployed::{DeployedProject, items, name_of};
+use super::image_volumes::ImageVolumes;
 use super::target::unless_denied;
 use super::{ProjectFlags, containers, docker_name, flags, network_users, remove, temporary_job, variables};
 use crate::connection::Connection;
@@ -120,6 +121,7 @@ impl DownArgs {
             Box::pin(self.confirm_stop(&client, &project, file, &chosen)).await?;
         }
         self.confirm_deletion(&project, &volumes.deleted).await?;
+        let image_volumes = Box::pin(ImageVolumes::of(&client, &project, &chosen)).await?;
         if is_partial {
             if self.services.is_empty() {
                 remove_commands(&client, &name, &|service| self.is_chosen(service, file)).await?;
@@ -131,6 +133,7 @@ impl DownArgs {
             if !chosen.is_empty() {
                 Box::pin(remove::remove(&session, project, &chosen, self.timeout)).await?;
             }
+            self.settle(&client, &image_volumes).await?;
             return volumes.delete(&client).await.map(|()| Exit::Ok);
         }
         // A project that is down may have the services of other files. They need their variables, and the record of their migrations.
@@ -142,6 +145,7 @@ impl DownArgs {
         remove_one_offs(&client, &name, keeps_schedules).await?;
         project.jobs.retain(|job| job.periodic.is_none());
         Box::pin(stop(&client, &project, self.timeout)).await?;
+        self.settle(&client, &image_volumes).await?;
         volumes.delete(&client).await?;
         if purges {
             Box::pin(purge(&client, &project, file)).await?;
@@ -152,6 +156,14 @@ impl DownArgs {
             print(&format!("Project {name:?} is down. Its volumes are kept."))?;
         }
         Ok(Exit::Ok)
+    }
+
+    async fn settle(&self, client: &Client, image_volumes: &ImageVolumes) -> Result<(), ClientError> {
+        if self.volumes {
+            return Box::pin(image_volumes.discard(client)).await;
+        }
+        image_volumes.tell_kept();
+        Ok(())
     }
 
     /// Whether the command is about this service.

@@ -346,7 +346,9 @@ pub async fn from_files(client: &Client, outline: &Project, options: &mut Option
         }
     }
     flags::print_warnings(&project);
-    summary::hint_at_docker_volumes(&project, &options.target);
+    if !request.switches_volumes {
+        super::docker_volumes::require_imported(&project, &options.target)?;
+    }
     Box::pin(super::network_users::warn_of_unused(client, &project)).await?;
     Ok(Prepared { project, release, before, containers })
 }

@@ -326,6 +326,7 @@ impl RunArgs {
             plan.refusals.retain(|refusal| refusal.code == RefusalCode::Volume);
             release::plan::require_accepted(&plan)?;
         }
+        super::docker_volumes::require_imported(&project, &options.target)?;
         flags::print_warnings(&project);
         let written = requests.pop().context("the service is not active")?.job;
         // The servers fill in an empty pool.

@@ -1,7 +1,6 @@
 //! What `up` tells about a project: its addresses, where its data is, and what its nodes have warned of.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use super::deployed::{self, DeployedProject, is_running, items};
 use super::ps;
@@ -13,24 +12,9 @@ use crate::output::{note, print};
 use crate::style::printable;
 use crate::table::Table;
 use pannier_client::{Client, ClientError};
-use pannier_compose::{Project, Storage, StorageKind, Target};
+use pannier_compose::{Project, Storage, StorageKind};
 use pannier_model::event_cause::EventCause;
 use pannier_wire::types::allocation::AllocationListStub;
-
-const DOCKER_VOLUMES: &str = "/var/lib/docker/volumes";
-
-pub fn hint_at_docker_volumes(project: &Project, target: &Target) {
-    for volume in project.volumes.iter().filter(|volume| !target.volumes.contains(&volume.name)) {
-        let (name, directory) = (&volume.name, Path::new(DOCKER_VOLUMES).join(&volume.name).join("_data"));
-        if directory.is_dir() {
-            note(&format!(
-                "warning: Docker has a volume {name} on this machine, and the project starts without its data. To take it, stop both, \
-                 and run: pannier volume import -replace {name} {}",
-                directory.display()
-            ));
-        }
-    }
-}
 
 /// Tells a dry run which binds cannot be the paths that they name.
 pub fn print_substitutes(project: &Project) {

@@ -134,7 +134,9 @@ async fn note_other_data(session: &Session, is_wanted: impl Fn(&VolumeCopy) -> b
     found.retain(|copy| !copy.standby && is_wanted(copy));
     if !found.is_empty() {
         let table = copies::table(&found, session).render(session.style);
-        note(&format!("\nThe nodes have data that is not in use; see `pannier volume adopt` and `pannier volume discard`:\n{table}"));
+        note(&format!(
+            "\nThe nodes have data that is not in use; see `pannier volume adopt`, `volume export` and `volume discard`:\n{table}"
+        ));
     }
 }
 

@@ -23,6 +23,11 @@ impl OtherNodes for Forwarder {
         self.read_from_node(format!("/v1/client/allocation/{alloc}/snapshot?copier=true")).boxed()
     }
 
+    fn release_data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<(), NoData>> {
+        let target = format!("/v1/client/allocation/{alloc}/snapshot");
+        self.request(Method::DELETE, &target, Vec::new()).map(|response| data_in(response).map(drop)).boxed()
+    }
+
     fn pass_of(&self, source: NodeId, request: PassRequest) -> BoxFuture<'_, Result<DataStream, NoData>> {
         let PassRequest { number, volume, base, is_last, survey } = request;
         let base = base.map_or_else(String::new, |base| format!("&base={base}"));

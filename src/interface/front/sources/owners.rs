@@ -92,6 +92,7 @@ impl Owners for LocalOwners {
         let target = match part {
             PreviewPart::Job(id) => format!("/v1/job/{}?purge=true&namespace={namespace}", percent::encode(id)),
             PreviewPart::Volume(id) => format!("/v1/volume/host/{id}?purge=true&namespace={namespace}"),
+            PreviewPart::Copy(id) => format!("/v1/volumes/copy/{id}?namespace={namespace}"),
             PreviewPart::Variable(path) => format!("/v1/var/{}?namespace={namespace}", percent::encode_path(path)),
         };
         Box::pin(async move { OwnerApi { is_of_cluster: true, ..self.api(caller) }.delete(target).await })

@@ -152,7 +152,11 @@ fn unused_copies(copies: &[VolumeCopy]) -> Markup {
             }
         }
     };
-    let note = if copies.iter().all(|copy| copy.standby) { "" } else { "pannier volume adopt COPY uses one, and export reads it" };
+    let note = if copies.iter().all(|copy| copy.standby) {
+        ""
+    } else {
+        "pannier volume adopt COPY uses one, export reads it, and discard deletes it"
+    };
     html! { @if !copies.is_empty() { (components::section("Other copies", note, &html! {}, &components::table(&headings, &rows))) } }
 }
 

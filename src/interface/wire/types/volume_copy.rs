@@ -25,7 +25,8 @@ pub struct VolumeCopy {
     pub state: CopyState,
     /// Whether it is the copy of a current standby. Its state is `unused` then.
     pub standby: bool,
-    /// A standby's copy that is no longer renewed has what was written until this time, in RFC 3339. `null` for other copies.
+    /// A standby's copy that is no longer renewed has what was written until this time, in RFC 3339. The files of an allocation
+    /// were set aside at this time. `null` for other copies.
     pub copied_at: Option<String>,
 }
 

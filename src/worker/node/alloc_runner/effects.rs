@@ -105,6 +105,7 @@ impl AllocRunner {
         self.with_handle(name, |handle| async move { Err(TaskReport::Exited(handle.wait().await)) });
         self.watch_shared_network(name);
         self.watch_guest(name);
+        self.watch_image_volumes(name);
         let failure = self.tasks.slots.get(name).and_then(|slot| slot.handle.as_ref()?.failure());
         if let Some(failure) = failure {
             self.with_handle(name, |_| async move { failure.await.map_or(Ok(()), |reason| Err(TaskReport::Failing(reason))) });

@@ -25,6 +25,7 @@ mod suspension;
 pub mod tasks;
 mod turn_requests;
 pub mod usage_sources;
+mod volume_watch;
 
 pub use checks::CheckView;
 pub use handle::{AllocMessage, AllocRunnerHandle, AllocView};

@@ -38,9 +38,10 @@ use crate::network::connect::Proxies;
 use crate::network::network_fields;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
-use crate::storage::anonymous_volumes::{Predecessors, lost};
+use crate::storage::anonymous_volumes::Predecessors;
 use crate::storage::ephemeral_disk;
 use crate::storage::kept_disks::KeptDisks;
+use crate::storage::left_files;
 use crate::task_runner::{KillReason, TaskInput};
 use crate::tasks::secrets_dir;
 use pannier_model::workflow::outputs::{OutputError, Variables};
@@ -386,7 +387,8 @@ impl AllocRunner {
                 return Ok(());
             }
             crate::output::results::keep(&shared, &view);
-            lost::keep(&shared.config.alloc_root(), &view.assignment).and_then(|()| ephemeral_disk::remove(&dirs))
+            left_files::set_aside_all(&shared, &view)?;
+            ephemeral_disk::remove(&dirs)
         };
         let removed = blocking::run(remove).await.flatten();
         drop(permit);

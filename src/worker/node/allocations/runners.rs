@@ -17,6 +17,7 @@ use crate::shared::Shared;
 use crate::storage::anonymous_volumes::{self, late};
 use crate::storage::ephemeral_disk;
 use crate::storage::kept_disks::{KeptDisks, instance};
+use crate::storage::left_files;
 use pannier_model::event_cause::EventCause;
 use pannier_model::{AllocId, Allocation, Node};
 use pannier_rpc::Assignment;
@@ -76,6 +77,9 @@ impl Runners {
                 if late::was_superseded(runner.assignment()) {
                     let assignment = runner.assignment().clone();
                     entry.runners.pass_on_late_writes(assignment).await;
+                } else if left_files::was_removed(runner.assignment()) {
+                    let assignment = runner.assignment().clone();
+                    entry.runners.set_aside_volumes(assignment).await;
                 }
                 entry.is_retired = entry.runners.retire(&runner);
             }
@@ -85,11 +89,24 @@ impl Runners {
         }));
     }
 
+    /// After a failure, the removal of the allocation tries again.
+    async fn set_aside_volumes(&self, removed: Assignment) {
+        let id = removed.allocation.id;
+        // The node may go back to a version that has the instance.
+        if self.shared.reverts.keeps(id) {
+            return;
+        }
+        let shared = Arc::clone(&self.shared);
+        if let Err(error) = blocking::run(move || left_files::set_aside_volumes(&shared, &removed)).await.flatten() {
+            tracing::warn!(alloc = %id, %error, "cannot set aside the volumes of the image");
+        }
+    }
+
     async fn pass_on_late_writes(self: &Arc<Self>, ended: Assignment) {
         let runners = Arc::clone(self);
         let pass_on = move || {
             let runs = |id| runners.view(id).is_some_and(|view| !view.assignment.allocation.is_server_terminal());
-            match late::pass_on(&runners.shared.config.alloc_root(), &ended, runs) {
+            match late::pass_on(&runners.shared, &ended, runs) {
                 Ok(warnings) => {
                     for late::Warning { alloc, task, message } in warnings {
                         runners.send(alloc, AllocMessage::Warn { task, cause: EventCause::ImageVolumeDiverged, message });

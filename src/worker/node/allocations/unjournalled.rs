@@ -17,6 +17,7 @@ use crate::config::NodeConfig;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
 use crate::storage::kept_disks::KeptDisks;
+use crate::storage::left_files::has_files;
 use crate::tasks::secrets_dir;
 use pannier_files::removal::{protected_in, remove_tree};
 use pannier_model::{AllocClientStatus, AllocId};
@@ -113,26 +114,4 @@ fn bring_back(alloc_root: &Path, id: AllocId) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Whether there is a regular file or a link below the directory.
-fn has_files(directory: &Path) -> io::Result<bool> {
-    let mut unvisited = vec![directory.to_owned()];
-    while let Some(directory) = unvisited.pop() {
-        let entries = match fs::read_dir(directory) {
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(true),
-            entries => entries?,
-        };
-        for entry in entries {
-            let entry = entry?;
-            let kind = entry.file_type()?;
-            if kind.is_file() || kind.is_symlink() {
-                return Ok(true);
-            }
-            if kind.is_dir() {
-                unvisited.push(entry.path());
-            }
-        }
-    }
-    Ok(false)
 }

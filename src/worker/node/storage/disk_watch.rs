@@ -66,7 +66,9 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
             let Some(group) = view.assignment.job.group(&view.assignment.allocation.group).filter(|_| !view.over) else { continue };
             let limit = group.ephemeral_disk.size;
             let mut directories = view.run_dirs;
-            let directory = AllocDir::new(&root, id).root().to_owned();
+            let dirs = AllocDir::new(&root, id);
+            directories.extend(group.tasks.iter().filter_map(|task| super::ephemeral_disk::counted_volumes(&dirs, task)));
+            let directory = dirs.root().to_owned();
             let is_held = Project::of_directory(&directory).is_some();
             directories.push(directory);
             if let Ok(used) = blocking::run(move || used(directories)).await {

@@ -9,12 +9,13 @@ use super::kept_disks::KeptDisks;
 use super::remote_disk;
 use crate::shared::Shared;
 use pannier_isolation::disk_quota::Project;
-use pannier_model::AllocId;
 use pannier_model::event_cause::EventCause;
 use pannier_model::event_kind::DISK_LOST_MESSAGE;
+use pannier_model::{AllocId, Task};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{EventSink, LaunchEvent};
 use pannier_runtime::drivers::qemu::OWN_DISK_DIR;
+use pannier_runtime::kept_root;
 use pannier_util::blocking;
 
 /// The type of the event for data that does not arrive.
@@ -60,6 +61,11 @@ pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, ev
 /// Counts the files that a container writes outside of its allocation's directories, if these have a limit.
 pub fn count_too(dirs: &AllocDir, run_dir: &Path) -> io::Result<()> {
     Project::of_directory(dirs.root()).filter(|_| run_dir.exists()).map_or(Ok(()), |project| project.take(run_dir))
+}
+
+/// The anonymous volumes of a task, if they count for the size of its disk. With `keep_rootfs`, they have no limit, as in Docker.
+pub fn counted_volumes(dirs: &AllocDir, task: &Task) -> Option<PathBuf> {
+    (!task.config.is_true("keep_rootfs")).then(|| kept_root::volumes(dirs.root()).join(&*task.name))
 }
 
 /// Removes an allocation's directories and their limit.

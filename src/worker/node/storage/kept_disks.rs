@@ -10,11 +10,11 @@ use std::io;
 use std::path::PathBuf;
 
 use super::alloc_dir::AllocDir;
-use super::anonymous_volumes::lost;
-use super::ephemeral_disk;
+use super::{ephemeral_disk, left_files};
 use crate::alloc_runner::AllocView;
 use crate::config::NodeConfig;
 use crate::machine::identity;
+use crate::shared::Shared;
 use pannier_model::{AllocId, Allocation};
 use pannier_rpc::{Assignment, AssignmentBatch};
 
@@ -96,10 +96,10 @@ impl KeptDisks {
     }
 
     /// Removes what is left of the allocations whose disks were taken, unless they are `journalled`.
-    pub fn remove_taken(&self, journalled: &BTreeSet<AllocId>) {
+    pub fn remove_taken(&self, shared: &Shared, journalled: &BTreeSet<AllocId>) {
         let taken = |mark: fs::DirEntry| mark.file_name().to_str()?.strip_suffix(TAKEN)?.parse::<AllocId>().ok();
         for id in fs::read_dir(&self.marks).into_iter().flatten().flatten().filter_map(taken).filter(|id| !journalled.contains(id)) {
-            let removed = lost::keep_written(&self.alloc_root, id)
+            let removed = left_files::set_aside_unknown(shared, id)
                 .and_then(|()| ephemeral_disk::remove(&AllocDir::new(&self.alloc_root, id)))
                 .and_then(|()| fs::remove_file(self.taken_mark(id)));
             if let Err(error) = removed {

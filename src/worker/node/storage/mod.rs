@@ -9,6 +9,7 @@ pub(crate) mod disk_watch;
 pub(crate) mod ephemeral_disk;
 pub mod files;
 pub(crate) mod kept_disks;
+pub(crate) mod left_files;
 pub(crate) mod remote_disk;
 pub(crate) mod shared_sync;
 pub(crate) mod transfer;

@@ -15,6 +15,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::alloc_dir::{AllocDir, SHARED};
 use super::disk_archive;
 use super::ephemeral_disk::take_over;
+use super::left_files::has_files;
 use super::transfer::{self, DataStream, NoData};
 use crate::shared::Shared;
 use pannier_model::AllocId;
@@ -62,8 +63,25 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
         }
     }
     let (to, assignment) = (dirs.clone(), assignment.clone());
-    let moved = blocking::run(move || take_over(&incoming, &to, &assignment).and_then(|_| incoming.remove()));
-    moved.await.flatten().map_err(|error| error.to_string())
+    let moved = blocking::run(move || {
+        take_over(&incoming, &to, &assignment)?;
+        // The files of a task that was renamed have no place here.
+        let is_complete = !has_files(incoming.root())?;
+        incoming.remove().map(|()| is_complete)
+    });
+    if moved.await.flatten().map_err(|error| error.to_string())? {
+        confirm(shared, predecessor).await;
+    }
+    Ok(())
+}
+
+/// Tells the node of `predecessor` that its data has arrived. After a failure, that node keeps a copy that nobody needs.
+pub async fn confirm(shared: &Shared, predecessor: AllocId) {
+    let Some(others) = shared.other_nodes.get() else { return };
+    let outcome = tokio::time::timeout(TIMEOUT, others.release_data_of(predecessor)).await;
+    if !matches!(outcome, Ok(Ok(()))) {
+        tracing::warn!(%predecessor, ?outcome, "cannot confirm the data of the earlier allocation, so its node keeps a copy");
+    }
 }
 
 async fn copy_once(shared: &Shared, predecessor: AllocId, incoming: &AllocDir) -> Result<(), Failure> {

@@ -44,6 +44,11 @@ pub trait OtherNodes: Send + Sync + 'static {
     /// The data that an ended allocation leaves to its successor: a pass of the copier or, from an earlier release, a tar archive.
     fn data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>>;
 
+    /// Tells the node of an ended allocation that its successor has the data. Without this, that node keeps it.
+    fn release_data_of(&self, _: AllocId) -> BoxFuture<'_, Result<(), NoData>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// A pass over a volume that moves from `source` to this node.
     fn pass_of(&self, source: NodeId, request: PassRequest) -> BoxFuture<'_, Result<DataStream, NoData>>;
 

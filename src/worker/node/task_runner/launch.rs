@@ -299,7 +299,8 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     if let Some(image) = request.previous_image() {
         driver.keep_image(&context, image);
     }
-    if let Err(error) = ephemeral_disk::count_too(&request.dirs, &plan.run_dir) {
+    let volumes = ephemeral_disk::counted_volumes(&request.dirs, task);
+    if let Err(error) = volumes.iter().chain([&plan.run_dir]).try_for_each(|path| ephemeral_disk::count_too(&request.dirs, path)) {
         tracing::warn!(task = %task.name, %error, "cannot limit what the container writes to its own files");
     }
     let facts = TaskFacts { env: set_up.env, network: set_up.network, templates, tokens, socket: set_up.socket, digest: request.digest() };

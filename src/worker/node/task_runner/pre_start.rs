@@ -172,6 +172,7 @@ pub(super) fn with_own_image(context: &TaskContext) -> Vec<TaskContext> {
         config: step_config(&context.config, step),
         inherited_digest: None,
         refreshes_tag: false,
+        has_lasting_volumes: false,
         ..context.clone()
     };
     steps.map(of_step).collect()

@@ -34,6 +34,10 @@ pub(super) async fn start(
     cancel: &mut oneshot::Receiver<()>,
 ) -> Result<Option<Arc<dyn TaskHandle>>, LaunchFailure> {
     let taken = Box::pin(take_over_volumes(request, &plan)).await;
+    // A stopped container has no process whose writes are watched.
+    if request.only_prepares && blocking::in_place(|| written::has_data(&request.dirs, &request.task)) {
+        request.events.record(written::event());
+    }
     if taken.is_err() || request.only_prepares {
         discard(&plan);
         return taken.map(|()| None);

@@ -21,6 +21,7 @@ mod overlap;
 mod provision;
 mod records;
 mod rescue;
+pub(crate) mod set_aside;
 mod standby;
 mod upkeep;
 mod verify;
@@ -307,7 +308,11 @@ async fn work(shared: Arc<Shared>) {
         && store.check_disk().is_ok()
         && shared.volumes.records.external().is_empty()
     {
-        let _ = work.wait_for(|work| work.as_ref().is_some_and(|work| !work.is_empty())).await;
+        tokio::select! {
+            biased;
+            _ = work.wait_for(|work| work.as_ref().is_some_and(|work| !work.is_empty())) => {}
+            () = shared.volumes.copies_changed.notified() => {}
+        }
     }
     let context = Arc::new(Context { shared, store });
     tokio::join!(

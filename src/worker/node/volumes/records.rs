@@ -130,7 +130,7 @@ impl Records {
         if *volume.plugin == *MKDIR_PLUGIN { built_in } else { external }
     }
 
-    fn write(&self, number: u32, record: CopyRecord) -> io::Result<()> {
+    pub fn write(&self, number: u32, record: CopyRecord) -> io::Result<()> {
         let file = self.file(&record.volume, number);
         if let Some(directory) = file.parent().filter(|directory| !directory.exists()) {
             fs::create_dir(directory)?;

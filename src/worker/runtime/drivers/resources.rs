@@ -83,6 +83,7 @@ pub mod tests {
             refreshes_tag: false,
             is_offline_restart: false,
             namespace_stay: None,
+            has_lasting_volumes: false,
             events: Default::default(),
         }
     }

@@ -32,8 +32,7 @@ pub const LEASE_WITH_MARGIN: Duration = Duration::from_secs(28);
 /// A node with this attribute renews its leases and sends its snapshots in the keeper, a process that outlives its agent.
 pub const KEEPER_ATTRIBUTE: &str = "storage.keeper";
 
-/// After a clean shutdown without a last copy, an automatic failover waits this long for the node. So does the replacement
-/// of a container that has written to a `VOLUME` of its image.
+/// After a clean shutdown without a last copy, an automatic failover waits this long for the node.
 pub const BOOT_TIME: Duration = Duration::from_secs(10 * 60);
 
 /// Its value is `true` if the node can keep volumes in Btrfs images, and otherwise says why not.

@@ -12,10 +12,12 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, renameat};
 use nix::sys::stat::{Mode, mkdirat};
 
-use super::written::{has_written_file, target_of, written_files};
-use super::{are_kept, lost};
+use super::are_kept;
+use super::written::{target_of, with_data, written_files};
+use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
 use crate::storage::beneath::open_beneath;
+use crate::storage::left_files;
 use pannier_model::event_kind::IMAGE_VOLUME_DIVERGED_MESSAGE;
 use pannier_model::{AllocId, Allocation, StopReason, Text};
 use pannier_rpc::Assignment;
@@ -59,15 +61,15 @@ pub fn was_superseded(assignment: &Assignment) -> bool {
 }
 
 /// Gives the data of an ended allocation to its successor, if that still `runs`, and keeps the original. Safe to repeat.
-pub fn pass_on(alloc_root: &Path, Assignment { allocation, job }: &Assignment, runs: impl Fn(AllocId) -> bool) -> io::Result<Vec<Warning>> {
-    let kept = lost::place(alloc_root, allocation.id);
+pub fn pass_on(shared: &Shared, assignment: &Assignment, runs: impl Fn(AllocId) -> bool) -> io::Result<Vec<Warning>> {
+    let Assignment { allocation, job } = assignment;
+    let alloc_root = &shared.config.alloc_root();
     let mut warnings = Vec::new();
     for task in job.group(&allocation.group).iter().flat_map(|group| &group.tasks) {
         let ours = volumes_of(alloc_root, allocation.id, &task.name);
         let successor = fs::read_to_string(successor_file(&ours, allocation.index)).ok().and_then(|id| id.parse().ok());
         let successor = successor.filter(|id| runs(*id));
-        let names = fs::read_dir(&ours).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        for name in names.filter(|name| has_written_file(&ours, name)) {
+        for name in with_data(&ours) {
             let theirs = successor.map(|id| volumes_of(alloc_root, id, &task.name));
             // The new version has something else at that path, such as a `tmpfs`.
             if theirs.as_ref().is_some_and(|theirs| !theirs.join(&name).exists()) {
@@ -78,14 +80,13 @@ pub fn pass_on(alloc_root: &Path, Assignment { allocation, job }: &Assignment, r
                 Some(Err(error)) => format!("The new container lacks these files: {error}"),
                 None => "The container that runs now lacks these files".to_owned(),
             };
-            let (target, original) = (target_of(&name), kept.join(&*task.name).join(&name));
-            let message =
-                format!("{IMAGE_VOLUME_DIVERGED_MESSAGE} {target}. {outcome}. Its node keeps them for 30 days in {}", original.display());
+            let target = target_of(&name);
+            let message = format!("{IMAGE_VOLUME_DIVERGED_MESSAGE} {target}. {outcome}. `pannier volume copies` lists the original");
             warnings.push(Warning { alloc: successor.unwrap_or(allocation.id), task: task.name.clone(), message });
         }
     }
     if !warnings.is_empty() {
-        lost::set_aside(alloc_root, allocation.id)?;
+        left_files::set_aside_volumes(shared, assignment)?;
     }
     Ok(warnings)
 }

@@ -1,7 +1,6 @@
 //! `keep_volumes`: passes the anonymous volumes of an allocation to its successor.
 
 pub mod late;
-pub mod lost;
 pub mod remote;
 pub mod written;
 

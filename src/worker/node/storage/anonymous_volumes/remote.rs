@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
-use super::written::empty_since;
+use super::written::{empty_since, has_written_file};
 use super::{are_kept, donor};
 use crate::alloc_runner::AllocView;
 use crate::shared::Shared;
@@ -46,10 +46,15 @@ pub fn origin(assignment: &Assignment, earlier: &[AllocView]) -> Option<AllocId>
 }
 
 /// The directories with the volumes of an ended allocation. If it never started, they are still with a predecessor.
+pub fn holder(shared: &Shared, view: &AllocView, earlier: &[AllocView]) -> AllocDir {
+    let ids: Vec<AllocId> = [view].into_iter().chain(earlier).map(|view| view.assignment.allocation.id).collect();
+    AllocDir::new(&shared.config.alloc_root(), donor(&shared.config, &ids).unwrap_or(view.assignment.allocation.id))
+}
+
+/// Returns the [`holder`], after it has got the volumes that are still on another node.
 pub async fn gather(shared: &Shared, view: &AllocView, earlier: &[AllocView]) -> io::Result<AllocDir> {
     let Assignment { allocation, job } = &view.assignment;
-    let ids: Vec<AllocId> = [view].into_iter().chain(earlier).map(|view| view.assignment.allocation.id).collect();
-    let dirs = AllocDir::new(&shared.config.alloc_root(), donor(&shared.config, &ids).unwrap_or(allocation.id));
+    let dirs = holder(shared, view, earlier);
     if let Some(task) = job.group(&allocation.group).and_then(|group| group.tasks.first()) {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(kept_root::volumes(dirs.root()).join(&*task.name))?;
         let origin = origin(&view.assignment, earlier).filter(|_| !view.has_started());
@@ -60,12 +65,14 @@ pub async fn gather(shared: &Shared, view: &AllocView, earlier: &[AllocView]) ->
     Ok(dirs)
 }
 
-/// The stream for [`fetch`].
+/// The stream for [`fetch`]. It is empty if the volumes have only the files of the image, which would arrive as data.
 pub fn send(dirs: &AllocDir) -> io::Result<File> {
     let volumes = kept_root::volumes(dirs.root());
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&volumes)?;
     transfer::piped(move |output| {
-        if let Err(error) = copy::send(&volumes, RULES, Pass::Last, None, output) {
+        let is_written = fs::read_dir(&volumes).into_iter().flatten().flatten().any(|task| has_written_file(&task.path(), "".as_ref()));
+        let rules = if is_written { RULES } else { Rules { includes: |_, _| false, ..RULES } };
+        if let Err(error) = copy::send(&volumes, rules, Pass::Last, None, output) {
             tracing::warn!(path = %volumes.display(), %error, "cannot copy the volumes of an image to another node");
         }
     })
@@ -98,11 +105,19 @@ pub async fn fetch(shared: &Shared, previous: AllocId, task: &str, dirs: &AllocD
     remote_disk::receive(shared, stream, &incoming, RULES).await.map_err(failed)?;
     // A predecessor without `keep_volumes` sends other directories.
     let received = fs::read_dir(incoming.root().join(task)).into_iter().flatten().flatten();
-    let mut moved = received
-        .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"%2F") && entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let is_volume = |entry: &fs::DirEntry| {
+        entry.file_name().as_encoded_bytes().starts_with(b"%2F") && entry.file_type().is_ok_and(|kind| kind.is_dir())
+    };
+    let moved: Vec<fs::DirEntry> = received.filter(is_volume).collect();
     moved
+        .iter()
         .try_for_each(|entry| fs::rename(entry.path(), volumes.join(task).join(entry.file_name())))
         .and_then(|()| postpone(dirs, task, None))
         .and_then(|()| incoming.remove())
-        .map_err(|error| failed(error.to_string()))
+        .and_then(|()| File::open(volumes.join(task))?.sync_all())
+        .map_err(|error| failed(error.to_string()))?;
+    if !moved.is_empty() {
+        remote_disk::confirm(shared, previous).await;
+    }
+    Ok(())
 }

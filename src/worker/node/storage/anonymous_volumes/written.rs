@@ -1,6 +1,6 @@
 //! Tells the data in an anonymous volume from the files of the image, with which the first start has filled it.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,7 +10,9 @@ use std::time::SystemTime;
 use crate::config::NodeConfig;
 use crate::storage::alloc_dir::AllocDir;
 use pannier_model::AllocId;
-use pannier_model::event_kind::IMAGE_VOLUME_IN_USE_MESSAGE;
+use pannier_model::event_cause::EventCause;
+use pannier_model::event_kind::{DRIVER, IMAGE_VOLUME_IN_USE_MESSAGE};
+use pannier_runtime::driver::LaunchEvent;
 use pannier_runtime::kept_root;
 use pannier_util::blocking;
 
@@ -45,9 +47,27 @@ pub async fn require_unwritten(config: &NodeConfig, older: AllocId, task: &str, 
     ))
 }
 
-/// Whether a container has written to any volume of the task. Blocks.
+/// Whether a container has written data to any volume of the task. Blocks.
 pub fn has_data(dirs: &AllocDir, task: &str) -> bool {
-    has_written_file(&kept_root::volumes(dirs.root()).join(task), "".as_ref())
+    with_data(&kept_root::volumes(dirs.root()).join(task)).next().is_some()
+}
+
+/// The names of those `volumes` of a task that have data.
+pub fn with_data(volumes: &Path) -> impl Iterator<Item = OsString> {
+    let names = fs::read_dir(volumes).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter(move |name| !is_temporary(&target_of(name)) && has_written_file(volumes, name))
+}
+
+/// Whether the Filesystem Hierarchy Standard lets no program expect its files in this directory again.
+fn is_temporary(target: &str) -> bool {
+    let target = Path::new(target);
+    target == Path::new("/tmp") || ["/run", "/var/run", "/var/cache"].iter().any(|directory| target.starts_with(directory))
+}
+
+/// Tells the servers that a replacement has to get the volumes.
+pub fn event() -> LaunchEvent {
+    let message = "The image's VOLUME has data, so the task waits for this node if it is away".to_owned();
+    LaunchEvent::new(DRIVER, message).with_cause(EventCause::ImageVolumeWritten)
 }
 
 /// Whether a container has written to the volume `name` among the `volumes` of its task.
@@ -92,6 +112,6 @@ pub fn hidden(dirs: &AllocDir, task: &str, mounted: &[&Path]) -> Vec<String> {
     hidden.map(|entry| target_of(&entry.file_name())).collect()
 }
 
-pub(super) fn target_of(name: &OsStr) -> String {
+pub fn target_of(name: &OsStr) -> String {
     name.to_string_lossy().replace("%2F", "/").replace("%25", "%")
 }

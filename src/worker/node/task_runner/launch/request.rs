@@ -222,6 +222,7 @@ impl LaunchRequest {
             refreshes_tag: !has_image_already && job.refreshes_tag(task),
             is_offline_restart,
             namespace_stay,
+            has_lasting_volumes: !job.runs_to_end(group),
             events: self.events.clone(),
         })
     }

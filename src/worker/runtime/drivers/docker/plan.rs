@@ -98,6 +98,7 @@ pub fn build(
         let end = if settings.keeps_root { "the allocation is replaced" } else { "the task restarts" };
         let fate = match settings.keeps_root && settings.keeps_volumes {
             true => "data there is kept until the container is removed, but is not backed up".to_owned(),
+            false if context.has_lasting_volumes => "data there is set aside when the allocation is replaced".to_owned(),
             false => format!("data there is lost when {end}"),
         };
         let paths = targets.join(", ");
@@ -106,7 +107,10 @@ pub fn build(
     }
     let wanted = [&settings.mounts[..], &of_image].concat();
     let allows_paths = node.options.volumes.allow(settings.has_operator_paths);
-    mounts.extend(places::mounts(&wanted, settings.keeps_root, context, allows_paths, node.store).map_err(permanent)?);
+    mounts.extend(
+        places::mounts(&wanted, settings.keeps_root || context.has_lasting_volumes, context, allows_paths, node.store)
+            .map_err(permanent)?,
+    );
     // What the job mounts in the place of a task directory keeps its owner.
     let is_own = |directory: &str| {
         settings.has_task_directories && mounts.iter().filter(|mount| mount.destination == Path::new(directory)).count() == 1

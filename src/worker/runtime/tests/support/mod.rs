@@ -105,6 +105,7 @@ impl Bench {
             refreshes_tag: false,
             is_offline_restart: false,
             namespace_stay: None,
+            has_lasting_volumes: false,
             events: Default::default(),
         };
         Self::set_text(&mut context, "command", "/bin/sh");
