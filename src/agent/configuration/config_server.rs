@@ -38,7 +38,7 @@ settings! {
         pub eval_gc_threshold: Duration = GarbageConfig::default().eval_threshold;
         /// How long finished evaluations and allocations of batch jobs are kept.
         pub batch_eval_gc_threshold: Duration = GarbageConfig::default().batch_eval_threshold;
-        /// How long ended jobs are kept. By default, batch jobs stay for 4 hours, and stopped services until they are purged.
+        /// How long ended jobs are kept; by default 4h, and stopped services until a purge.
         pub job_gc_threshold: Option<Duration> = None;
         /// How often the leader deletes expired objects. 0 means the default.
         pub job_gc_interval: Duration = GarbageConfig::default().interval;

@@ -77,7 +77,7 @@ pub async fn data(call: Call) -> HandlerResult {
 pub async fn release_data(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
     node.release_data(id).await?;
-    call.plain(&serde_json::json!({}))
+    Ok(done())
 }
 
 /// One pass over a moving volume. The target of the move sends this request.

@@ -312,6 +312,7 @@ impl RunArgs {
             prepare::Request { services: vec![self.service.clone()], skips_dependencies: true, ..prepare::Request::default() };
         Box::pin(prepare::refuse_live_copy(client, &models, &options, &only_service)).await?;
         let (project, mut requests) = Box::pin(prepare::convert(client, &models, &mut options, prepare::BindFiles::Push)).await?;
+        super::docker_volumes::require_imported(&project, &options.target)?;
         // The next `up` would take a volume that this container has created for one with data.
         if !deployed.jobs.is_empty() && project.volumes.iter().any(|volume| !options.target.volumes.contains(&volume.name)) {
             let mut options = Options { one_off: None, keeps_variables: true, ..options };
@@ -326,7 +327,6 @@ impl RunArgs {
             plan.refusals.retain(|refusal| refusal.code == RefusalCode::Volume);
             release::plan::require_accepted(&plan)?;
         }
-        super::docker_volumes::require_imported(&project, &options.target)?;
         flags::print_warnings(&project);
         let written = requests.pop().context("the service is not active")?.job;
         // The servers fill in an empty pool.
