@@ -43,6 +43,10 @@ fn stop(state: &mut State, key: &JobKey, alloc: AllocId, at: Timestamp) {
     state.stop(alloc, at);
 }
 
+fn with_job_threshold(hours: u64) -> GarbageConfig {
+    GarbageConfig { stopped_service_threshold: Some(std::time::Duration::from_secs(hours * 3600)), ..GarbageConfig::default() }
+}
+
 fn collected(state: &State) -> Collected {
     collect(state, &GarbageConfig::default(), NOW)
 }
@@ -122,12 +126,8 @@ fn a_stopped_service_stays_unless_its_collection_is_asked_for() {
     stop(&mut state, &key, id, ago(500));
     state.report(id, AllocClientStatus::Complete, ago(500));
     assert_eq!(collected(&state).jobs, []);
-    let configured = |hours: u64| GarbageConfig {
-        stopped_service_threshold: Some(std::time::Duration::from_secs(hours * 3600)),
-        ..GarbageConfig::default()
-    };
-    assert_eq!(collect(&state, &configured(501), NOW).jobs, []);
-    for config in [configured(500), GarbageConfig::default().everything()] {
+    assert_eq!(collect(&state, &with_job_threshold(501), NOW).jobs, []);
+    for config in [with_job_threshold(500), GarbageConfig::default().everything()] {
         assert_eq!(collect(&state, &config, NOW).jobs, std::slice::from_ref(&key));
     }
 }
@@ -189,8 +189,7 @@ fn work_that_is_done_is_remembered_while_its_job_lives() {
 fn jobs_go_when_they_are_dead_and_quiet() {
     use JobType::{Batch, Service};
     for (job_type, stopped, ended, age, goes) in [
-        (Service, true, true, 4, true),
-        (Service, true, true, 3, false),
+        (Service, true, true, 500, false),
         (Service, true, false, 500, false),
         (Service, false, false, 500, false),
         (Batch, true, true, 4, true),
@@ -218,7 +217,7 @@ fn jobs_go_when_they_are_dead_and_quiet() {
         state.report(id, AllocClientStatus::Complete, ago(500));
         let row = Evaluation::pending(EvalId(9), key, JobType::Service, 50, EvalTrigger::JobRegister, at);
         state.must(Command::UpsertEvaluations { evaluations: vec![Evaluation { status, ..row }] });
-        assert!(collected(&state).jobs.is_empty(), "{status:?}");
+        assert!(collect(&state, &with_job_threshold(4), NOW).jobs.is_empty(), "{status:?}");
     }
 }
 
@@ -328,8 +327,8 @@ fn a_stopped_job_with_a_host_stays_where_strangers_can_submit() {
     job.groups[0].services[0].ingress.push(Ingress { hosts: vec!["shop.test".into()], ..Ingress::default() });
     let key = state.register(job, at).key.clone();
     state.must(Command::DeregisterJob { key, purge: false, evaluation: None, no_shutdown_delay: false, at, submitter: None });
-    assert_eq!(collected(&state).jobs.len(), 1);
+    assert_eq!(collect(&state, &with_job_threshold(4), NOW).jobs.len(), 1);
 
     state.must(Write::put(AclPolicy { name: "deploy-blog".into(), ..AclPolicy::default() }).into());
-    assert!(collected(&state).jobs.is_empty());
+    assert!(collect(&state, &with_job_threshold(4), NOW).jobs.is_empty());
 }
