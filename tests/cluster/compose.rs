@@ -90,7 +90,7 @@ fn a_container_that_has_ended_stays_so_in_a_drain_and_its_data_is_awaited() {
     // A database syncs what it writes.
     compose(&cluster, &["exec", "-T", "db", "busybox", "sync", "/data/runs"]);
     cluster.cut_power(second);
-    let explanation = |cluster: &Cluster| cluster.get("/v1/job/shop/evaluations").to_string();
+    let explanation = |cluster: &Cluster| cluster.get("/v1/job/shop/explain").to_string();
     cluster.wait("the wait for the node", |cluster| explanation(cluster).contains("the data in the image's VOLUME"));
     assert!(cluster.running("shop").iter().all(|row| row["NodeName"] != first));
 
