@@ -9,7 +9,7 @@ use nix::fcntl::{Flock, FlockArg};
 use crate::configuration::config::AgentConfig;
 use crate::storage::data_dir::{LOCK, TEMPORARY};
 use crate::task_runtime::TaskRuntime;
-use pannier_network::NetworkManager;
+use pannier_network::{NetworkManager, PortFilter};
 use pannier_node::{NodeConfig, Runtime as _};
 
 /// Ends the tasks of killed dev agents and removes their directories.
@@ -28,6 +28,9 @@ pub async fn remove_all(config: &AgentConfig) {
         let networks = NetworkManager::new(node.bridge.clone());
         if let Err(error) = networks.repair(&[]).await.and(pannier_util::blocking::in_place(|| networks.cluster().leave())) {
             tracing::debug!(path = %dir.display(), "its networks cannot be removed: {error}");
+        }
+        if let Some(Err(error)) = PortFilter::new(&node.bridge).map(|mut filter| pannier_util::blocking::in_place(|| filter.remove())) {
+            tracing::debug!(path = %dir.display(), "its filter of ports cannot be removed: {error}");
         }
         pannier_node::unmount_secrets(&node.alloc_root());
         if let Err(error) = pannier_files::removal::remove_tree(&dir) {

@@ -222,6 +222,11 @@ impl Ingress {
         self.protocol.is_http() && self.tls != TlsMode::Off
     }
 
+    /// Whether it admits only some clients.
+    pub fn restricts(&self) -> bool {
+        !self.allow_from.is_empty() || !self.basic_auth.is_empty() || self.forward_auth.is_some()
+    }
+
     pub fn disabled(&self) -> Option<&Disabled> {
         self.tagged.as_ref()?.disabled.as_ref()
     }

@@ -31,6 +31,7 @@ pub mod network;
 mod nodes;
 pub mod on_requests;
 mod projects;
+pub mod protected_ports;
 pub mod quota;
 pub mod quota_usage;
 pub mod registry_login;

@@ -68,6 +68,14 @@ pub struct Route {
     pub deliveries: Vec<(Delivery, Vec<AllocId>)>,
 }
 
+impl Route {
+    /// A route that has no instance, and expects none.
+    pub fn without_instances(id: String, job: JobKey, group: Text, service: Text, block: Ingress) -> Self {
+        let (instances, authorizers, deliveries) = Default::default();
+        Self { id, job, service, block, instances, expects_instance: false, scales: false, authorizers, group, is_awake: false, deliveries }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Instance {
     pub allocation: AllocId,

@@ -25,7 +25,7 @@ impl State {
             if let Some(old) = of_service.max_by_key(|old| likeness(old, new)) {
                 keep_checks(&mut blocks[0], old);
             }
-            for old in own.group.ingresses().map(|routed| routed.ingress).filter(applies).filter(|old| restricts(old)) {
+            for old in own.group.ingresses().map(|routed| routed.ingress).filter(applies).filter(|old| old.restricts()) {
                 let is_inside = old.protocol.is_http() && old.listener == new.listener && covers(new, old) && !covers(old, new);
                 let hosts = old.hosts.iter().filter(|host| new.hosts.contains(host)).cloned().collect();
                 let dropped = Ingress { hosts, protocol: new.protocol, canary: new.canary.clone(), ..old.clone() };
@@ -38,10 +38,6 @@ impl State {
         }
         blocks
     }
-}
-
-pub(crate) fn restricts(block: &Ingress) -> bool {
-    !block.allow_from.is_empty() || !block.basic_auth.is_empty() || block.forward_auth.is_some()
 }
 
 /// Whether `wide` matches all paths of `narrow`.
@@ -58,7 +54,7 @@ fn covers(wide: &Ingress, narrow: &Ingress) -> bool {
 pub(super) fn likeness(old: &Ingress, new: &Ingress) -> (bool, Option<usize>, bool, bool) {
     let claims = new.claims();
     let has_host = old.listener == new.listener && old.claims().iter().any(|claim| claims.contains(claim));
-    (has_host, covers(old, new).then(|| old.path.len()), old.ends_tls() == new.ends_tls(), !restricts(old))
+    (has_host, covers(old, new).then(|| old.path.len()), old.ends_tls() == new.ends_tls(), !old.restricts())
 }
 
 /// A check that has only changed applies in its new form.

@@ -30,6 +30,7 @@
 //! | `probe`, `inspect` | whether bridge networks work on this machine |
 //! | `proxy` | published ports that nftables cannot translate |
 //! | `port_clients` | the machines that reach the ports which are only for the cluster |
+//! | `port_filter` | closes the ports that jobs protect to all other machines |
 //! | `cluster` | the cluster network: routed addresses, addresses of services, rules for callers |
 //! | `cni` | networks of CNI plugins |
 //! | `guest`, `tap`, `dhcp` | virtual machines in an allocation's network |
@@ -65,6 +66,7 @@ mod manager;
 mod namespace;
 mod netlink;
 mod port_clients;
+mod port_filter;
 mod probe;
 mod proxy;
 mod remote_groups;
@@ -97,6 +99,7 @@ pub use lan::{LanPort, keep_bridge_open};
 pub use mac::Mac;
 pub use manager::NetworkManager;
 pub use netlink::{AddressMonitor, OpenPort, Protocol, Redirect, TcpSocket, TunnelLink, ipv4_addresses, wireguard};
+pub use port_filter::{FilterWatch, PortFilter};
 pub use proxy::{PROXY_MODE, ProxyError, proxy_main};
 pub use remote_groups::RemoteGroup;
 pub use request::{AllocNetwork, ClusterRequest, Interface, Mode, NetworkRequest, PortMapping};

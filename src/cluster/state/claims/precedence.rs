@@ -1,6 +1,5 @@
 //! Whether a route can win over others although its path is shorter, or although it has no host. This follows the proxy's router.
 
-use crate::ingress_protection::restricts;
 use pannier_model::Job;
 use pannier_model::claim::{Claim, claimed_path};
 use pannier_model::ingress::{Claim as Address, Ingress};
@@ -26,7 +25,7 @@ impl Precedence {
             let rank = rank(block, host);
             found.highest_rank = found.highest_rank.max(rank);
             found.lowest_rank = found.lowest_rank.min(rank);
-            if restricts(block) {
+            if block.restricts() {
                 found.restricting_rank = found.restricting_rank.max(Some(rank));
             }
             found.yields_secure_requests |= block.tagged.is_some() && !block.ends_tls();

@@ -5,13 +5,14 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
 use super::api_hosts::{api_route, remove_api_hosts};
+use super::closed::closed_route;
 use super::listeners::listeners_of;
 use super::maintenance::stopped_hosts;
 use crate::certificates;
 use pannier_model::ingress::{Ingress, RoutedService};
 use pannier_model::{Allocation, Job, JobKey, StopReason, Text};
 use pannier_rpc::ingress::{Instance, Route};
-use pannier_state::{Change, RoutedInstance, State, Table};
+use pannier_state::{Change, JobFeature, RoutedInstance, State, Table};
 
 /// What has to be derived again.
 #[derive(Default)]
@@ -31,6 +32,10 @@ pub(super) struct DerivedRoutes {
     dependent: BTreeSet<JobKey>,
     /// The services that these jobs depend on, in lower case.
     watched: BTreeSet<String>,
+    /// The routes that restrict access, of each stopped job that has some.
+    stopped: BTreeMap<JobKey, Vec<Route>>,
+    /// Whether the table has closed routes in their place.
+    pub closes_stopped: bool,
 }
 
 struct JobRoutes {
@@ -52,7 +57,7 @@ impl DerivedRoutes {
     pub fn note(&self, change: &Change, outdated: &mut Outdated) {
         match change {
             Change::Job { key, before, after, .. } => {
-                // A stopped job counts, because a host in maintenance keeps its route.
+                // A stopped job counts, because a host in maintenance keeps its route, and a protected path stays closed.
                 let has_blocks = before.iter().chain(after).any(|job| job.is_routed() || job.ingresses().next().is_some());
                 if has_blocks || self.has_job(key) {
                     outdated.jobs.insert(key.clone());
@@ -96,6 +101,8 @@ impl DerivedRoutes {
         if outdated.all_jobs {
             keys.extend(self.create_indexes.keys().cloned());
             keys.extend(state.routed_jobs().map(|job| job.key.clone()));
+            keys.extend(self.stopped.keys().cloned());
+            keys.extend(state.jobs_with(JobFeature::NetworkName).filter(|job| job.stop).map(|job| job.key.clone()));
         }
         for key in keys {
             self.update_job(state, api_hosts, key);
@@ -107,6 +114,8 @@ impl DerivedRoutes {
             hasher.write_u64(job.hash);
         }
         let mut last = maintenance_routes(state);
+        let stopped = self.stopped.values().flatten().filter(|_| self.closes_stopped);
+        last.extend(stopped.filter_map(|route| closed_route(route, &all)));
         remove_api_hosts(&mut last, api_hosts);
         last.extend(api_route(api_hosts));
         last.hash(&mut hasher);
@@ -116,6 +125,10 @@ impl DerivedRoutes {
 
     fn update_job(&mut self, state: &State, api_hosts: &[Text], key: JobKey) {
         let former = self.create_indexes.remove(&key).and_then(|index| self.jobs.remove(&(index, key.clone())));
+        match state.job(&key).filter(|job| job.stop).map(|job| restricting_routes(job)).filter(|routes| !routes.is_empty()) {
+            Some(routes) => self.stopped.insert(key.clone(), routes),
+            None => self.stopped.remove(&key),
+        };
         let Some(job) = state.job(&key).filter(|job| job.is_routed()) else { return };
         let mut own: Vec<Route> = job.routes().into_iter().flat_map(|(id, routed)| routes(state, job, &id, routed)).collect();
         remove_api_hosts(&mut own, api_hosts);
@@ -152,21 +165,18 @@ fn maintenance_routes(state: &State) -> Vec<Route> {
             listener: routed.ingress.listener.clone(),
             ..Ingress::default()
         };
-        routes.push(Route {
-            id: format!("{}/{}/{host}#maintenance", job.key.namespace, job.key.id),
-            job: job.key.clone(),
-            service: routed.service.name.clone(),
-            block,
-            instances: Vec::new(),
-            expects_instance: false,
-            scales: false,
-            authorizers: Vec::new(),
-            group: routed.group.name.clone(),
-            is_awake: false,
-            deliveries: Vec::new(),
-        });
+        routes.push(without_instances(format!("{}/{}/{host}#maintenance", job.key.namespace, job.key.id), job, routed, block));
     }
     routes
+}
+
+fn restricting_routes(job: &Job) -> Vec<Route> {
+    let restricting = job.routes().into_iter().filter(|(_, routed)| routed.ingress.restricts());
+    restricting.map(|(id, routed)| without_instances(id, job, routed, routed.ingress.clone())).collect()
+}
+
+fn without_instances(id: String, job: &Job, routed: RoutedService<'_>, block: Ingress) -> Route {
+    Route::without_instances(id, job.key.clone(), routed.group.name.clone(), routed.service.name.clone(), block)
 }
 
 /// The route of a block, and those that protect instances of earlier versions.

@@ -3,6 +3,7 @@
 mod addresses;
 mod api_hosts;
 mod canaries;
+mod closed;
 mod demand;
 mod derive;
 mod hosts;
@@ -11,6 +12,7 @@ mod maintenance;
 mod publisher;
 mod reports;
 mod scaler;
+mod site_table;
 
 pub use addresses::AddressPrograms;
 pub(crate) use addresses::{AddressKeeper, RecordChecks, keep_addresses, with_paused_addresses};

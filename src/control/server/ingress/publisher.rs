@@ -1,7 +1,7 @@
 //! Derives the route table on every server that an ingress node asks for it. One task does so for all nodes, and only after a change that
 //! concerns a route.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::broadcast::error::RecvError;
@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 
 use super::derive::{DerivedRoutes, Outdated, hash_of};
 use super::listeners::shared_listeners;
+use super::site_table::Share;
 use crate::Server;
 use crate::certificates::ServedCertificate;
 use pannier_model::certificate::Certificate as StoredCertificate;
@@ -32,6 +33,9 @@ const PARTIAL_HASHES_SINCE: u32 = 17;
 /// the same hash, so only a single one need not wait.
 const INGRESSES_SINCE: u32 = 18;
 
+/// From this format level on, a table has closed routes for stopped jobs. A single server need not wait for it either.
+const CLOSED_ROUTES_SINCE: u32 = 19;
+
 /// The newest table.
 #[derive(Default)]
 pub struct Publisher {
@@ -40,6 +44,8 @@ pub struct Publisher {
     table: watch::Sender<VersionedRoutes>,
     /// The newest first.
     recent: Mutex<VecDeque<VersionedRoutes>>,
+    /// The parts of `table` that boxes have asked for. Each derivation empties it and notifies, because a part can change alone.
+    shares: watch::Sender<BTreeMap<Share, VersionedRoutes>>,
     /// The index of the newest state for which `table` is right.
     checked: watch::Sender<u64>,
 }
@@ -64,6 +70,7 @@ impl Publisher {
             recent.truncate(RECENT_TABLES);
             self.table.send_replace(table);
         }
+        self.shares.send_replace(BTreeMap::new());
     }
 }
 
@@ -80,7 +87,10 @@ pub async fn publish(server: Arc<Server>) {
     let mut level = 0;
     loop {
         let former_level = std::mem::replace(&mut level, server.raft().level_in_use());
-        let lists_ingresses = level >= INGRESSES_SINCE || server.raft().members().len() == 1;
+        let is_alone = server.raft().members().len() == 1;
+        let lists_ingresses = level >= INGRESSES_SINCE || is_alone;
+        let closes_stopped = level >= CLOSED_ROUTES_SINCE || is_alone;
+        outdated.all_jobs |= std::mem::replace(&mut derived.closes_stopped, closes_stopped) != closes_stopped;
         outdated.extras |= lists_ingresses != extras.lists_ingresses;
         if !outdated.is_empty() || level != former_level {
             let has_outdated_extras = outdated.extras || extras.lacks_key;
@@ -168,29 +178,46 @@ impl Server {
 
     /// Waits until the table is another one than `known`. `None` after a minute.
     async fn next_routes(&self, node: NodeId, known: TableVersion) -> Result<Option<VersionedRoutes>, LinkError> {
-        let mut tables = self.route_table.table.subscribe();
+        let mut derivations = self.route_table.shares.subscribe();
         self.check_ingress(node)?;
         // An older table than the node has must not be sent.
-        self.table_version_at(self.store().load().index()).await;
-        let Ok(Ok(table)) = tokio::time::timeout(self.poll_time(node), async {
-            tables.wait_for(|(version, _)| version.hash != known.hash).await.map(|table| table.clone())
-        })
-        .await
-        else {
-            return Ok(None);
+        self.wait_for_table(self.store().load().index()).await;
+        let changed = async {
+            loop {
+                derivations.mark_unchanged();
+                let table = self.table_of(node);
+                if table.0.hash != known.hash {
+                    return Some(table);
+                }
+                derivations.changed().await.ok()?;
+            }
         };
+        let Ok(Some(table)) = tokio::time::timeout(self.poll_time(node), changed).await else { return Ok(None) };
         // The node may have been removed meanwhile.
         self.check_ingress(node)?;
         Ok(Some(table))
     }
 
-    /// The version of a table that includes the state `index`.
-    pub(super) async fn table_version_at(&self, index: u64) -> TableVersion {
+    /// The part of the newest table that the node may have.
+    pub(super) fn table_of(&self, node: NodeId) -> VersionedRoutes {
+        let publisher = &self.route_table;
+        let share = Share::of(&self.store().load(), node);
+        let mut table = VersionedRoutes::default();
+        // The lock keeps a part of an older table from being stored after the next derivation.
+        publisher.shares.send_if_modified(|shares| {
+            let select = |share: &Share| share.select(&self.store().load(), &publisher.table.borrow());
+            table = shares.entry(share).or_insert_with_key(select).clone();
+            false
+        });
+        table
+    }
+
+    /// Waits for a table that includes the state `index`.
+    pub(super) async fn wait_for_table(&self, index: u64) {
         let publisher = &self.route_table;
         publisher.is_wanted.notify_one();
         // The sender is a part of `self`, so this cannot fail.
         let _ = publisher.checked.subscribe().wait_for(|checked| *checked >= index.max(1)).await;
-        publisher.table.borrow().0
     }
 
     /// The table has private keys. So a node gets it only if operators can see that it is an ingress, and if the servers allow it.

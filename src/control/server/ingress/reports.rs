@@ -31,7 +31,7 @@ pub(super) struct Received {
     pub at: Instant,
 }
 
-/// What all ingresses have to report.
+/// What an ingress has to report.
 #[derive(Clone, Copy)]
 struct Condition {
     table: TableVersion,
@@ -51,13 +51,14 @@ impl Reports {
     }
 
     /// Waits until each node has met the condition or has become silent. Returns the silent ones.
-    async fn wait(&self, nodes: &[NodeId], condition: Condition) -> Vec<NodeId> {
+    async fn wait(&self, conditions: &BTreeMap<NodeId, Condition>) -> Vec<NodeId> {
         let (begun, mut reports) = (Instant::now(), self.0.subscribe());
         loop {
             let (awaited, last_heard) = {
                 let reports = reports.borrow_and_update();
-                let is_awaited = |node: &NodeId| !reports.get(node).is_some_and(|received| condition.is_met_by(&received.report));
-                let awaited: Vec<NodeId> = nodes.iter().copied().filter(is_awaited).collect();
+                let is_met = |node, condition: &Condition| reports.get(node).is_some_and(|received| condition.is_met_by(&received.report));
+                let unmet = conditions.iter().filter(|(node, condition)| !is_met(*node, condition));
+                let awaited: Vec<NodeId> = unmet.map(|(node, _)| *node).collect();
                 let last_heard = awaited.iter().filter_map(|node| reports.get(node)).map(|received| received.at).fold(begun, Instant::max);
                 (awaited, last_heard)
             };
@@ -84,9 +85,9 @@ impl Server {
     pub async fn wait_for_ingresses(&self, index: u64) -> Vec<Text> {
         let state = self.store().load();
         let nodes = self.live_ingresses();
-        let condition = Condition { table: self.table_version_at(index).await, idle: None };
+        let conditions = self.conditions(&nodes, index, None).await;
         // A node that keeps reporting an older table is not silent.
-        let late = tokio::time::timeout(POLL, self.ingress_reports.wait(&nodes, condition)).await.unwrap_or_else(|_| nodes.clone());
+        let late = tokio::time::timeout(POLL, self.ingress_reports.wait(&conditions)).await.unwrap_or_else(|_| nodes.clone());
         late.into_iter().filter_map(|id| Some(state.node(id)?.name.clone())).collect()
     }
 
@@ -96,8 +97,14 @@ impl Server {
         if nodes.is_empty() {
             return true;
         }
-        let condition = Condition { table: self.table_version_at(self.store().load().index()).await, idle: Some(allocation) };
-        tokio::time::timeout(POLL, self.ingress_reports.wait(&nodes, condition)).await.is_ok()
+        let conditions = self.conditions(&nodes, self.store().load().index(), Some(allocation)).await;
+        tokio::time::timeout(POLL, self.ingress_reports.wait(&conditions)).await.is_ok()
+    }
+
+    /// Each node has to report its own part of a table that includes the state `index`.
+    async fn conditions(&self, nodes: &[NodeId], index: u64, idle: Option<AllocId>) -> BTreeMap<NodeId, Condition> {
+        self.wait_for_table(index).await;
+        nodes.iter().map(|node| (*node, Condition { table: self.table_of(*node).0, idle })).collect()
     }
 
     /// The IDs of the routes that a live ingress cannot serve or whose requests keep failing, each with the node and its reason.
@@ -193,7 +200,8 @@ mod tests {
             }
             reports.record(nodes[0], report(10, 1, &[]));
         };
-        let (silent, ()) = tokio::join!(reports.wait(&nodes, CONDITION), reporting);
+        let conditions = nodes.map(|node| (node, CONDITION)).into();
+        let (silent, ()) = tokio::join!(reports.wait(&conditions), reporting);
         assert_eq!((silent, begun.elapsed()), (vec![nodes[1]], REPORT_INTERVAL * 8));
     }
 }

@@ -13,7 +13,7 @@ use super::mounts::Mount;
 use super::{Context, Group, graph, machine_files};
 use crate::field::{Field, Fields};
 use crate::hcl::{Block, Expression, quoted};
-use crate::text::{Text, is_secret_name, spelled_password};
+use crate::text::{Text, is_secret_name};
 
 pub const SEND_LESS: &str =
     "`pannier compose up` sends up to 256 MiB, with a token that may push images; otherwise, use the image or a volume";
@@ -135,9 +135,7 @@ fn send_entry(
             field.warn(message, "an entry of `secrets` can have a `mode` and a `uid`");
         }
         let stored = if is_secret { below_secrets(destination) } else { destination.to_owned() };
-        if !is_secret {
-            warn_of_password(field, path, &bytes);
-        } else if depth > 0 && sending.is_mounted {
+        if is_secret && depth > 0 && sending.is_mounted {
             // The directory gets an empty file, and the secret is mounted on it.
             let empty = template(destination, b"", false, group).at(field.place);
             group.templates.insert(destination.to_owned(), empty);
@@ -183,20 +181,6 @@ fn is_secret_file(path: &Path, bytes: &[u8]) -> bool {
         || name.ends_with(".env")
         || is_plain && is_secret_name(&name)
         || std::str::from_utf8(bytes).is_ok_and(|text| text.contains("PRIVATE KEY-----"))
-}
-
-fn warn_of_password(field: Field<'_>, path: &Path, bytes: &[u8]) {
-    let is_setting = |line: &str| {
-        let (name, value) = line.trim().split_once([':', '=', ' ']).unwrap_or_default();
-        let (name, value) = (name.trim_matches('"').to_ascii_lowercase(), value.trim_matches([' ', '=', '"', '\'', ',']));
-        (name.ends_with("password") || name == "requirepass") && !value.is_empty() && !value.starts_with(['$', '{'])
-    };
-    let has_password = |line: &str| is_setting(line) || spelled_password(line).is_some_and(|found| !found.is_empty());
-    if let Some(index) = std::str::from_utf8(bytes).unwrap_or_default().lines().position(has_password) {
-        let message =
-            format!("line {} of {} seems to have a password, which becomes a part of the job", index + 1, field.sources.name(path));
-        field.warn(message, "whoever may read the job can see it; an entry of `secrets` stays out of the job");
-    }
 }
 
 /// A template that writes exactly `bytes`.
@@ -318,9 +302,6 @@ fn content(
             }
             let bytes = context.sources.read_inside(&path, file.place)?;
             let has_secret = is_secret_file(&path, &bytes);
-            if !is_secret && !has_secret {
-                warn_of_password(file, &path, &bytes);
-            }
             (bytes, has_secret)
         }
         (None, Some(variable), None) => {

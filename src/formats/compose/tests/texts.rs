@@ -121,7 +121,7 @@ services:
     let project = directory.project();
     let (text, shown) = (project.jobspecs().remove(0).text, warnings(&project));
     assert!(!text.contains("hidden1") && !text.contains("hidden2") && !shown.contains("hidden"), "{text}{shown}");
-    for part in ["ERLANG_COOKIE is also in the job", "value of USERS", "seems to have a password"] {
+    for part in ["ERLANG_COOKIE is also in the job", "value of USERS"] {
         assert!(shown.contains(part), "{part}: {shown}");
     }
     assert!(text.contains("\"0600\""), "the copy keeps its permissions: {text}");

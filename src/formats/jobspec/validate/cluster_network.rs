@@ -31,11 +31,7 @@ pub fn service(at: &mut Rules<'_>, group: &TaskGroup, service: &Service) {
     at.reject_if(allow.len() > MAX_CALLERS, "allow", || format!("has more than {MAX_CALLERS} entries: \"NAMESPACE/*\" admits a namespace"));
     let is_known = has_port && !service.port_label.contains("${");
     at.reject_if(!is_known, "allow", || "needs `port`, as a label or number without variables".to_owned());
-    if !is_known {
-        return;
-    }
-    if !group.may_have_cluster_address() {
-        at.warn_if(true, "allow", || "has no effect outside the cluster network: give the group's network `mode = \"bridge\"`".to_owned());
+    if !is_known || !group.may_have_cluster_address() {
         return;
     }
     let leads_to_service = |port: &Port| port.label == service.port_label || fixed.is_some_and(|fixed| i32::from(fixed) == port.to);

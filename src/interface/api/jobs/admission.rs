@@ -49,7 +49,7 @@ pub fn check_in_release(call: &Call, principal: &Principal, state: &State, job: 
     privileges::require_in_release(principal, state, job)?;
     if crate::jobs::credentials::are_hidden(job) {
         return Err(ApiError::bad_request(format!(
-            "a password in the job is {:?}: put the real one in, or read the job with a token that may submit it",
+            "a password or a file in the job is {:?}: put the real one in, or read the job with a token that may submit it",
             crate::jobs::credentials::REDACTED
         )));
     }

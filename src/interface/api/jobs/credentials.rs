@@ -20,7 +20,7 @@ pub fn visible_volume<'a>(principal: &Principal, volume: &'a Volume) -> Cow<'a, 
     if allows(Capability::HostVolumeCreate) || allows(Capability::HostVolumeRegister) { Cow::Borrowed(volume) } else { volume.redacted() }
 }
 
-/// Whether the job was read with its passwords hidden. It could not run.
+/// Whether the job was read with its passwords or files hidden. It could not run.
 pub fn are_hidden(job: &Job) -> bool {
     job.is_redacted()
 }

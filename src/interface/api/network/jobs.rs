@@ -18,6 +18,7 @@ pub(super) fn depends_on_network(group: &TaskGroup) -> bool {
 pub fn check(principal: &Principal, state: &State, job: &Job) -> Result<Vec<String>, String> {
     let is_on = state.network_settings().is_some_and(|settings| settings.phase == Phase::On);
     super::aliases::check(state, job, is_on)?;
+    super::protection::check(state, job, is_on).map_err(|refusal| refusal.to_string())?;
     let mut warnings = super::aliases::warnings(principal, state, job, is_on);
     for group in job.groups.iter().filter(|_| !is_on) {
         let path = format!("job.group[{}]", group.name);
@@ -30,13 +31,8 @@ pub fn check(principal: &Principal, state: &State, job: &Job) -> Result<Vec<Stri
         if group.has_sidecar() {
             warnings.push(format!("{path}: plain proxies stand in for the sidecars, and traffic between nodes is not encrypted: {ENABLE}"));
         }
-        for service in group.all_services() {
-            let path = format!("{path}: the cluster network is off, so");
-            if service.allow.is_some() {
-                warnings.push(format!("{path} `allow` of {:?} has no effect, and its port is published: {ENABLE}", &*service.name));
-            } else if service.virtual_port.is_some() {
-                warnings.push(format!("{path} `virtual_port` of {:?} has no effect: {ENABLE}", &*service.name));
-            }
+        for service in group.all_services().filter(|service| service.virtual_port.is_some()) {
+            warnings.push(format!("{path}: the cluster network is off, so `virtual_port` of {:?} has no effect: {ENABLE}", &*service.name));
         }
     }
     if is_on && job.groups.iter().any(|group| depends_on_network(group) || group.has_sidecar()) {

@@ -4,6 +4,7 @@ mod aliases;
 pub mod check;
 pub mod jobs;
 pub mod node;
+mod protection;
 pub(crate) mod routes;
 pub mod settings;
 pub mod status;

@@ -80,7 +80,7 @@ pub async fn disable(call: Call) -> HandlerResult {
         let named: Vec<String> = visible.jobs().filter(|job| needs_network(job)).map(|job| job.key.to_string()).collect();
         return Err(ApiError::bad_request(format!(
             "jobs need the network for `allow`, `virtual_port`, `transparent_proxy` or containers on several nodes ({}): change or stop them first; with -force, their \
-             new allocations publish their ports to everybody",
+             new allocations are open to all machines and jobs of the cluster",
             if named.is_empty() { jobs.len().to_string() } else { some_of(&named) }
         )));
     }

@@ -95,10 +95,33 @@ fn warnings(state: &State, principal: &Principal, allow: &[&str]) -> Vec<String>
 #[test]
 fn a_job_is_warned_where_its_rules_have_no_effect() {
     let mut state = enabled();
-    assert!(warnings(&State::default(), &Principal::Root, &[])[0].contains("its port is published"));
     assert_eq!(warnings(&state, &Principal::Root, &[]), [""; 0]);
     state.add_node(2, Timestamp(1));
     assert!(warnings(&state, &Principal::Root, &[])[0].contains("are not placed there"));
+}
+
+#[test]
+fn a_job_is_refused_where_its_protection_cannot_be_enforced() {
+    let refusal = |state: &State, job: &pannier_model::Job| jobs::check(&Principal::Root, state, job).err().unwrap_or_default();
+    let mut job = fixtures::served_job("default", "db", Some(&[]));
+    assert!(refusal(&State::default(), &job).contains("pannier network enable"));
+    assert_eq!(refusal(&State::default(), &pannier_model::Job { stop: true, ..job.clone() }), "");
+    job.groups[0].networks[0].mode = pannier_model::NetworkMode::Host;
+    assert!(refusal(&enabled(), &job).contains("mode = \"bridge\""));
+
+    let service = &mut job.groups[0].services[0];
+    service.allow = None;
+    service.ingress.push(pannier_model::ingress::Ingress { allow_from: vec!["10.0.0.0/8".into()], ..Default::default() });
+    let mut state = State::default();
+    state.add_node(1, Timestamp(1));
+    assert_eq!(refusal(&state, &job), "");
+    let mut node = pannier_model::Node::clone(state.node(NodeId(1)).unwrap());
+    node.attributes.insert(pannier_model::protected_ports::UNFILTERED_ATTRIBUTE.into(), "no root".into());
+    node.resources.networks.iter_mut().for_each(|network| network.ip = "10.0.0.1".into());
+    state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: Timestamp(2) });
+    assert!(refusal(&state, &job).contains("cannot close it: no root"));
+    job.groups[0].networks[0].ports[0].host_network = "127.0.0.1".into();
+    assert_eq!(refusal(&state, &job), "");
 }
 
 #[test]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use crate::call::{Call, HandlerResult};
 use crate::page::Page;
 use crate::{ApiError, VisibleState};
-use pannier_auth::{Capability, Resource};
-use pannier_model::JobKey;
+use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::project_release as model;
+use pannier_model::{JobKey, Text};
 use pannier_releases::Deployed;
 use pannier_state::{State, Table};
 use pannier_wire::project::{self, PROJECT_NOT_FOUND, RELEASE_NOT_FOUND};
@@ -56,9 +56,15 @@ pub async fn release(call: Call) -> HandlerResult {
     let stored = named_release(&call, view.state.unfiltered())?;
     let mut shown = describe(&call, &view.state, &stored);
     // The files say all that the sources of the jobs say.
-    let shows_source =
-        |key: JobKey| may_read(&view.state, &key) && !view.state.job_versions(&key).iter().any(|job| view.state.hides_credentials_of(job));
-    if stored.jobs.keys().map(|id| JobKey::new(stored.project.namespace.clone(), id.clone())).all(shows_source) {
+    let shows_source = |(id, version): (&Text, &u64)| {
+        let key = JobKey::new(stored.project.namespace.clone(), id.clone());
+        let versions = view.state.job_versions(&key);
+        // A version that is gone may have had secrets.
+        let is_known = versions.iter().any(|job| job.version == *version);
+        let hides_nothing = is_known && !versions.iter().any(|job| view.state.hides_credentials_of(job));
+        may_read(&view.state, &key) && (hides_nothing || authorize(&call.principal, Capability::RegisterJob, Resource::Job(&key)))
+    };
+    if stored.jobs.iter().all(shows_source) {
         shown.files = ConvertedProject::of_definition(&stored.definition).files;
     }
     call.found(&view, &shown)

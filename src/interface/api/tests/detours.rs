@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 use super::limited_rights::{get, send};
 use super::{World, escape};
 use crate::MISSING_CAPABILITY_HEADER;
+use pannier_model::container::ONE_OFF_KEY;
+use pannier_model::project::PROJECT_KEY;
 use pannier_model::task::Artifact;
 use pannier_model::{ConfigValue, Job, JobType, fixtures};
 
@@ -131,4 +133,36 @@ async fn diffs_and_filters_do_not_tell_a_password() {
     let hidden = get(&world, planner, "/v1/job/shop").await.json();
     let again = world.put("/v1/jobs", json!({ "Job": hidden })).await;
     assert!(again.status == StatusCode::BAD_REQUEST && again.text.contains("<redacted>"), "{}", again.text);
+}
+
+#[tokio::test]
+async fn a_reader_sees_no_file_that_compose_has_sent() {
+    let with_file = |key: &str, content: &str| {
+        let mut job = fixtures::job("shop", JobType::Service, 1);
+        job.meta.insert(key.into(), "shop".into());
+        let mut json = crate::jobs::json::to_value(&job);
+        json["TaskGroups"][0]["Tasks"][0]["Templates"] = json!([{"DestPath": "local/binds/config/db.yml", "EmbeddedTmpl": content}]);
+        json!({"Job": json, "Diff": true, "Submission": {"Source": content, "Format": "hcl2"}})
+    };
+    let reader = r#"namespace "default" { policy = "read" capabilities = ["plan-job"] }"#;
+    for (key, is_hidden) in [(PROJECT_KEY, true), (ONE_OFF_KEY, true), ("written_by_hand", false)] {
+        let world = World::new();
+        for content in ["hunter1", "hunter2"] {
+            let reply = world.put("/v1/jobs", with_file(key, content)).await;
+            assert_eq!(reply.status, StatusCode::OK, "{}", reply.text);
+        }
+        for (rules, is_shown) in [(reader, !is_hidden), (WRITE, true)] {
+            let mut replies = vec![send(&world, rules, Method::PUT, "/v1/job/shop/plan", with_file(key, "other")).await];
+            for path in ["", "/versions?diffs=true", "/submission?version=0"] {
+                replies.push(get(&world, rules, &format!("/v1/job/shop{path}")).await);
+            }
+            for reply in replies {
+                assert_eq!(reply.text.contains("hunter"), is_shown, "{key}: {}", reply.text);
+            }
+        }
+        let mut read = get(&world, reader, "/v1/job/shop").await.json();
+        read["Meta"] = Value::Null;
+        let again = world.put("/v1/jobs", json!({ "Job": read })).await;
+        assert_eq!(again.text.contains("<redacted>"), is_hidden, "{}", again.text);
+    }
 }

@@ -102,11 +102,7 @@ impl Firewall {
     }
 
     fn listing(&self) -> Result<String, FirewallError> {
-        match self.nft.list(&["table", "inet", &self.table()]) {
-            // The table no longer exists.
-            Err(FirewallError::Refused { .. }) => Ok(String::new()),
-            result => result,
-        }
+        listing_of(&self.nft, &self.table())
     }
 
     /// Fails if the table no longer exists.
@@ -126,6 +122,18 @@ impl Firewall {
     fn table(&self) -> String {
         table_name(&self.bridge)
     }
+}
+
+fn listing_of(nft: &Nft, table: &str) -> Result<String, FirewallError> {
+    match nft.list(&["table", "inet", table]) {
+        // The table no longer exists.
+        Err(FirewallError::Refused { .. }) => Ok(String::new()),
+        result => result,
+    }
+}
+
+pub fn has_chain_with_rules(nft: &Nft, table: &str, chain: &str) -> Result<bool, FirewallError> {
+    Ok(listing::has_rules(&listing_of(nft, table)?, chain))
 }
 
 /// The bridge's name is not used alone, because `nft` reserves some words, such as `ip`.

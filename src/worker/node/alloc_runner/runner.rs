@@ -321,6 +321,15 @@ impl AllocRunner {
         self.coordinator.is_over(|name| views.get(name))
     }
 
+    /// Tells the node which ports the job protects now. A route can get or lose its password while the tasks run.
+    fn protect_ports(&self) {
+        if self.assignment.allocation.ports.is_empty() {
+            return;
+        }
+        let ports = self.group().map(|group| crate::network::protected_ports::of(&self.assignment.allocation, group));
+        self.shared.networks.protected.set(self.id(), &ports.filter(|ports| !ports.is_empty() && !self.is_over()).unwrap_or_default());
+    }
+
     /// The networks that its tasks need. None if the allocation has ended.
     pub fn networks(&self) -> Vec<NetworkRequest> {
         if self.is_over() { Vec::new() } else { self.all_networks() }

@@ -19,6 +19,7 @@ pub use self::plan::{NetworkPlan, mapped, resolver};
 use super::network_aliases;
 use crate::config::{NetworkServices, NodeConfig};
 use crate::network::cluster_network::ClusterNetwork;
+use crate::network::protected_ports::ProtectedPorts;
 use crate::network::public_only::PublicOnlyNetworks;
 use crate::network::reachability;
 use crate::network::shared_networks::SharedNetworks;
@@ -26,6 +27,7 @@ use crate::tasks::followed_data::FollowedData;
 use pannier_model::cluster_network::DOMAIN;
 use pannier_model::ingress_address::CLOSED_PORT_PREFIX;
 use pannier_model::node::{CLUSTER_NETWORK, NETWORK_PROBLEM};
+use pannier_model::protected_ports::UNFILTERED_ATTRIBUTE;
 use pannier_model::{AllocId, Node, NodeId, Task, TaskGroup, Text};
 use pannier_network::{
     AllocNetwork, BridgeNetwork, ClosedPort, Guest, GuestRequest, Mode, NetworkConfig, NetworkError, NetworkManager, NetworkRequest,
@@ -56,6 +58,8 @@ pub enum AllocNetworkError {
         "`allow`, `any_node` and `transparent_proxy` need the cluster network, and this node is outside it; `pannier network status` says why"
     )]
     OutsideCluster,
+    #[error("cannot close the ports that the job protects: {0}")]
+    Unfiltered(NetworkError),
     #[error(transparent)]
     Network(#[from] NetworkError),
 }
@@ -91,6 +95,9 @@ pub struct AllocNetworks {
     pub cluster: Arc<ClusterNetwork>,
     pub shared: SharedNetworks,
     public_only: PublicOnlyNetworks,
+    pub protected: ProtectedPorts,
+    /// Why the node cannot close protected ports.
+    why_unfiltered: Option<&'static str>,
     state_dir: PathBuf,
     /// Holds a directory for each network, with its `hosts` and `resolv.conf`.
     files: PathBuf,
@@ -114,6 +121,12 @@ impl AllocNetworks {
             Err("its tasks are simulated".to_owned())
         };
         let missing = support.as_ref().err().cloned();
+        let why_unfiltered = match support {
+            Ok(NftSupport::Full | NftSupport::WithoutMaps) => None,
+            Ok(NftSupport::Missing) => Some("it lacks the program nft"),
+            Err(_) if nix::unistd::geteuid().is_root() => Some("its bridge does not work, see `pannier doctor`"),
+            Err(_) => Some("its agent does not run as root"),
+        };
         let lacks_nft = support.is_ok_and(|nft| nft != NftSupport::Full);
         let unavailable = missing.clone().or_else(|| lacks_nft.then(|| NetworkError::ClusterNeedsNft.to_string()));
         let cluster = ClusterNetwork::new(config, node, link, manager.cluster(), unavailable);
@@ -127,6 +140,8 @@ impl AllocNetworks {
                 cluster,
                 shared: SharedNetworks::default(),
                 public_only: PublicOnlyNetworks::new(followed),
+                protected: ProtectedPorts::new(&config.bridge, why_unfiltered.is_none()),
+                why_unfiltered: why_unfiltered.filter(|_| config.host.has_processes()),
                 problem: ArcSwapOption::empty(),
                 closed_ports: ArcSwap::from_pointee(Vec::new()),
                 closed_task_ports: ArcSwap::from_pointee(Vec::new()),
@@ -163,13 +178,20 @@ impl AllocNetworks {
             () = participation => {}
             () = firewalls => {}
             () = self.public_only.run(&self.manager) => {}
+            () = self.protected.run(&self.public_only) => {}
         }
+    }
+
+    /// See [`ProtectedPorts::wait_until_closed`].
+    pub async fn close_protected_ports(&self, id: AllocId) -> Result<(), AllocNetworkError> {
+        self.protected.wait_until_closed(id, &self.public_only).await
     }
 
     /// Replaces the node's facts about its problem, and about its part in the cluster network.
     pub fn update_facts(&self, node: &mut Node) {
         node.attributes.remove(CLUSTER_NETWORK);
         node.attributes.extend(self.cluster.can_take_part().then(|| (CLUSTER_NETWORK.into(), "true".into())));
+        node.attributes.extend(self.why_unfiltered.map(|reason| (UNFILTERED_ATTRIBUTE.into(), reason.into())));
         node.attributes.remove(NETWORK_PROBLEM);
         node.attributes.extend(self.problem.load_full().map(|problem| (NETWORK_PROBLEM.into(), problem.as_str().into())));
         node.attributes.retain(|name, _| !name.starts_with(CLOSED_PORT_PREFIX));
@@ -333,6 +355,7 @@ impl AllocNetworks {
         let entries = std::fs::read_dir(&self.files).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         self.remove(&names).await;
+        self.protected.remove_all(&self.public_only).await;
     }
 
     /// See [`NetworkManager::remove_bridge`].

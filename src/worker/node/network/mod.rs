@@ -7,6 +7,7 @@ pub(crate) mod connect;
 pub(crate) mod network_aliases;
 pub(crate) mod network_fields;
 pub(crate) mod port_mappings;
+pub(crate) mod protected_ports;
 pub(crate) mod public_only;
 pub(crate) mod reachability;
 pub(crate) mod routed_ports;

@@ -1,5 +1,5 @@
-//! Keeps networks with `public_only`, such as those of previews, away from the cluster, and opens `@cluster` ports and proxied IPv6 ports
-//! to its machines. The node follows the addresses of the cluster only while it has a network of either kind.
+//! Keeps networks with `public_only`, such as those of previews, away from the cluster, and opens `@cluster` ports, protected ports and
+//! proxied IPv6 ports to its machines. The node follows the addresses of the cluster only while it has one of these.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -19,13 +19,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 pub struct PublicOnlyNetworks {
     followed: Arc<FollowedData>,
     names: watch::Sender<BTreeSet<String>>,
-    /// Whether the network manager has the addresses that the servers know.
-    is_current: watch::Sender<bool>,
+    /// The addresses that the servers know, once the network manager has them.
+    current: watch::Sender<Option<BTreeSet<IpAddr>>>,
 }
 
 impl PublicOnlyNetworks {
     pub fn new(followed: Arc<FollowedData>) -> Self {
-        Self { followed, names: watch::Sender::default(), is_current: watch::Sender::default() }
+        Self { followed, names: watch::Sender::default(), current: watch::Sender::default() }
     }
 
     pub fn add(&self, name: &str) {
@@ -36,10 +36,15 @@ impl PublicOnlyNetworks {
         self.names.send_if_modified(|names| names.remove(name));
     }
 
+    /// The addresses of the cluster. `None` until the servers have told them.
+    pub fn subscribe(&self) -> watch::Receiver<Option<BTreeSet<IpAddr>>> {
+        self.current.subscribe()
+    }
+
     /// Waits for the current addresses. If the servers do not respond, the last known ones apply.
     pub async fn wait_for_addresses(&self) {
         tokio::select! {
-            () = until(&self.is_current, |is_current| *is_current) => {}
+            () = until(&self.current, Option::is_some) => {}
             () = self.followed.start_timeout() => {}
         }
     }
@@ -52,7 +57,7 @@ impl PublicOnlyNetworks {
                 () = self.follow(manager) => {}
                 () = until(&self.names, BTreeSet::is_empty) => {}
             }
-            self.is_current.send_replace(false);
+            self.current.send_replace(None);
         }
     }
 
@@ -73,7 +78,9 @@ impl PublicOnlyNetworks {
                 if let Err(error) = manager.block_cluster(addresses.as_ref().map(only_ipv4)).await {
                     tracing::warn!(%error, "networks with `public_only` may reach new addresses of the cluster");
                 }
-                self.is_current.send_replace(addresses.is_some());
+                if addresses != applied {
+                    self.current.send_replace(addresses.clone());
+                }
                 applied = addresses;
                 next_check = Instant::now() + CHECK_INTERVAL;
             }

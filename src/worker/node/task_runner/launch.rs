@@ -127,7 +127,10 @@ pub(crate) async fn launch_when_journalled(
         () = devices::wait_for_devices(&request) => {}
     }
     // This is not cancelled. Otherwise files could be created after the cancelling code has removed them.
-    let set_up = async { set_up_blocking(&request, connect(&request).await?).await };
+    let set_up = async {
+        Box::pin(request.shared.networks.close_protected_ports(request.assignment.allocation.id)).await?;
+        set_up_blocking(&request, connect(&request).await?).await
+    };
     let set_up = set_up.await;
     if let Some(journalled) = journalled {
         let written = tokio::select! {

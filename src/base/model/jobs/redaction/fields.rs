@@ -23,11 +23,12 @@ macro_rules! fields {
 
 fields! {
     Job, redactor {
+        meta => redactor.note_origin(meta),
         groups => redactor.blocks(groups.iter_mut()),
         other => redactor.other_blocks(other),
     }
     public: key name parent_id region job_type priority datacenters node_pool all_at_once constraints affinities spreads update periodic
-        parameterized dispatched payload meta stop status version stable submit_time create_index modify_index job_modify_index submitter
+        parameterized dispatched payload stop status version stable submit_time create_index modify_index job_modify_index submitter
         same_node image_tags release informs_handlers staging run
 }
 
@@ -47,11 +48,12 @@ fields! {
         config => redactor.driver_config(driver, config),
         services => redactor.blocks(services),
         artifacts => redactor.blocks(artifacts),
+        templates => redactor.templates(templates),
         other => redactor.other_blocks(other),
     }
     reads: driver;
     public: name user env meta resources restart lifecycle leader kill_timeout kill_signal shutdown_delay logs constraints affinities
-        templates volume_mounts dispatch_payload_file follow_image
+        volume_mounts dispatch_payload_file follow_image
 }
 
 fields! {

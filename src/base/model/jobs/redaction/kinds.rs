@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{CHANGED, REDACTED, Redactor};
+use crate::container::ONE_OFF_KEY;
 use crate::driver_keys::{self, Key, Kind};
+use crate::project::PROJECT_KEY;
 use crate::route_tags::is_route_tag;
+use crate::task::Template;
 use crate::{ConfigValue, Text};
 
 /// An option or a query parameter is secret if its name contains one of these.
@@ -73,6 +76,20 @@ impl Redactor {
         for (name, values) in map {
             for value in values {
                 *value = self.shown(content, name, value).into();
+            }
+        }
+    }
+
+    pub(super) fn note_origin(&mut self, meta: &BTreeMap<Text, Text>) {
+        self.is_of_compose = meta.contains_key(PROJECT_KEY) || meta.contains_key(ONE_OFF_KEY);
+    }
+
+    /// Hides the files that Compose has sent. Nobody has written them into a job, so nobody expects its readers to see them.
+    pub(super) fn templates(&mut self, templates: &mut [Template]) {
+        for template in templates {
+            self.has_met_placeholder |= &*template.data == REDACTED;
+            if self.is_of_compose && !only_reads_variables(template) {
+                template.data = self.shown(Content::Secret, &template.destination, &template.data).into();
             }
         }
     }
@@ -234,6 +251,11 @@ impl Redactor {
             _ => text.to_owned(),
         }
     }
+}
+
+/// Whether a template of Compose gets its content from a variable. A file with such a text is sent with other delimiters.
+fn only_reads_variables(template: &Template) -> bool {
+    template.env || (matches!(&*template.left_delimiter, "" | "{{") && template.data.starts_with("{{ with nomadVar "))
 }
 
 pub(super) fn is_secret_name(name: &str) -> bool {

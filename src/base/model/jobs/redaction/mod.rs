@@ -53,6 +53,8 @@ pub trait Redact: Clone {
 pub struct Redactor {
     has_hidden: bool,
     has_met_placeholder: bool,
+    /// Whether Compose has made the job. Its templates are then the files of the project.
+    is_of_compose: bool,
     /// The values with secrets, and their names.
     values: BTreeSet<(String, String)>,
     /// The same for the version with which this one is compared.

@@ -12,6 +12,7 @@ use tracing::info;
 use super::health::Serving;
 use crate::Server;
 use crate::controller::changed;
+use crate::ingress::site_table::Share;
 use pannier_model::acl::{ANONYMOUS_POLICY, AclPolicy};
 use pannier_model::actor::ActorKind;
 use pannier_model::ingress::PUBLIC_LISTENER;
@@ -121,7 +122,11 @@ fn wanted_addresses(state: &State, zone: &DnsZone, serving: &Serving) -> Result<
 /// The addresses, with the reason why a node is left out. The error says why there are none: an empty set is never published.
 fn node_addresses(state: &State, zone: &DnsZone, serving: &Serving) -> Result<(Vec<IpAddr>, Option<String>), String> {
     let (mut fit, mut others, mut invalid, mut without) = (BTreeSet::new(), BTreeSet::new(), None, None);
-    for (node, is_fit) in serving.iter().filter_map(|(id, is_fit)| Some((state.node(*id)?, *is_fit))) {
+    // A site's box serves only the routes of its site, and all hosts of a zone get the same addresses.
+    let has_all_routes = |node| Share::of(state, node) == Share::Everything;
+    let has_only_boxes = !state.nodes().any(|node| node.has_ingress() && has_all_routes(node.id));
+    let candidates = serving.iter().filter(|(id, _)| has_only_boxes || has_all_routes(**id));
+    for (node, is_fit) in candidates.filter_map(|(id, is_fit)| Some((state.node(*id)?, *is_fit))) {
         match node.record_addresses(zone.publishes_private) {
             Ok(addresses) if addresses.is_empty() && !node.meta.contains_key(ADDRESSES_KEY) => {
                 without = Some(format!(

@@ -34,6 +34,7 @@ impl AllocRunner {
     pub(super) fn report(&mut self) {
         self.read_outputs();
         self.watch_static_ports();
+        self.protect_ports();
         let view = self.publish();
         // A report would lack the services of adopted tasks, and take them out of load balancing for a moment.
         if Arc::strong_count(&self.describing) > 1 || self.is_halted {

@@ -238,6 +238,7 @@ impl AllocRunner {
             }
         }
         runner.note_desired();
+        runner.protect_ports();
         let network_removal = Arc::clone(&runner.network_removal);
         (runner, AllocRunnerHandle { messages: sender, view: view_receiver, network_removal })
     }
