@@ -169,7 +169,9 @@ impl NodeHandle {
         } else {
             (self.dirs(alloc)?, left_files::Kind::StickyDisk)
         };
-        left_files::note_handed_on(&dirs, kind).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
+        let path = dirs.root().to_owned();
+        let noted = pannier_util::blocking::run(move || left_files::note_handed_on(&dirs, kind)).await.flatten();
+        noted.map_err(|source| NodeError::Directory { path, source })
     }
 
     /// One pass of the copier over a volume that moves away from this node.

@@ -20,6 +20,7 @@ use pannier_model::{AllocClientStatus, AllocId, StopReason};
 use pannier_rpc::Assignment;
 use pannier_runtime::drivers::qemu::OWN_DISK_DIR;
 use pannier_runtime::kept_root;
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 /// Earlier releases have kept anonymous volumes here, beside the directories of the allocations.
 const EARLIER_DIRECTORY: &str = "lost-volumes";
@@ -54,7 +55,7 @@ impl Kind {
 
 pub fn note_handed_on(dirs: &AllocDir, kind: Kind) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(kept_root::directory(dirs.root()))?;
-    fs::write(kind.receipt(dirs), "")
+    atomic_file::write(&kind.receipt(dirs), b"", Mode::Private, Durability::Synced)
 }
 
 /// To be called before the allocation's directories are removed.
