@@ -30,7 +30,9 @@ pub enum Problem {
     TooSlow(String),
     #[error("{0}")]
     Checksum(String),
-    #[error("the files in ~/.aws on this node have no keys for the profile {0:?}")]
+    #[error(
+        "this node gives jobs no keys for the profile {0:?}; it reads ~/.aws only if client.artifact.set_environment_variables has HOME"
+    )]
     NoProfile(String),
     #[error("git: {0}")]
     Git(String),
@@ -49,7 +51,7 @@ impl From<DownloadError> for Problem {
 fn advice(error: &DownloadError) -> &'static str {
     match error {
         DownloadError::Status { code: 401 | 403, .. } => {
-            ": it wants other credentials; give them in the URL, in `headers`, in `options`, or in the node's .netrc"
+            ": it wants other credentials; give them in the URL, in `headers` or in `options`; see `pannier docs downloads`"
         }
         DownloadError::Status { code: 404 | 410, .. } => ": there is no such file",
         DownloadError::TooLarge { .. } => "; client.artifact.http_max_size in the agent's configuration allows more",

@@ -235,7 +235,7 @@ impl Fetcher {
             }
             Getter::Http => {
                 let client = http::client(&plan.url, request.insecure)?;
-                let headers = http::headers(&plan.url, &request.headers)?;
+                let headers = http::headers(&plan.url, &request.headers, variables)?;
                 self.receive(&Location { client: &client, url: plan.url.as_str(), headers }, &file, progress).await?;
             }
             Getter::S3 => {
@@ -259,7 +259,8 @@ impl Fetcher {
         let url = reqwest::Url::parse(list).ok().filter(|url| url.scheme().starts_with("http"));
         let url = url.ok_or_else(|| Problem::Invalid(format!("the checksum's file {:?} is no http(s) URL", shown(list))))?;
         let client = http::client(&url, request.insecure)?;
-        let location = Location { client: &client, url: url.as_str(), headers: http::headers(&url, &BTreeMap::new())? };
+        let headers = http::headers(&url, &BTreeMap::new(), &self.options.set_environment_variables)?;
+        let location = Location { client: &client, url: url.as_str(), headers };
         let received = pannier_download::to_memory(&location, MAX_LIST, MAX_ATTEMPTS).await;
         let (_, content) = received.map_err(|error| Problem::Checksum(format!("the list of checksums {}: {error}", shown(list))))?;
         let name = percent::decode_lossy(plan.url.path().rsplit('/').next().unwrap_or_default());

@@ -15,14 +15,21 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::Url;
 
+use crate::agent_files;
 use crate::error::Problem;
 use crate::git_process::{self, Environment};
 use crate::netrc::{self, Login};
 use pannier_util::percent;
 use pannier_util::text_file;
 
-/// The settings and keys that `git` may read, relative to the agent's home directory.
-const OF_THE_AGENT: [&str; 7] = [".gitconfig", ".config/git", ".git-credentials", ".netrc", ".ssh", ".ssh/config", ".ssh/known_hosts"];
+/// The settings and keys that `git` may read in the agent's home directory, if the operator allows that.
+const OF_THE_AGENT: [&str; 6] = [".gitconfig", ".config/git", ".git-credentials", ".netrc", ".ssh", ".ssh/config"];
+
+/// It has no secret, so `git` may always read it.
+const KNOWN_HOSTS: &str = ".ssh/known_hosts";
+
+/// `ssh` reads the settings of the user, too, unless it is given a file.
+const SSH_SETTINGS: &str = "/etc/ssh/ssh_config";
 
 /// The commands are quiet, so they print next to nothing.
 const MAX_OUTPUT: usize = 1 << 20;
@@ -47,12 +54,12 @@ pub async fn clone(
     let Ok(depth) = depth.transpose() else { return invalid("depth is not a number".to_owned()) };
     let depth: Vec<String> = depth.filter(|depth| *depth > 0).map(|depth| format!("--depth={depth}")).into_iter().collect();
 
-    let url = &with_login(url);
+    let url = &with_login(url, variables);
     let git = Git {
         environment: environment(url, options, insecure, variables, scratch)?,
         secrets: secrets(url),
         scratch: scratch.to_owned(),
-        source: url.to_file_path().ok(),
+        readable: readable(url, variables),
     };
     let target = scratch.join(CLONE);
     let mut cloning: Vec<OsString> = ["clone", "--quiet", "--template="].map(Into::into).into();
@@ -75,11 +82,11 @@ pub async fn clone(
 }
 
 /// Adds the login from `.netrc` to a URL without one. `git` would not find the file by `NETRC`, nor read it with a byte order mark.
-fn with_login(url: &Url) -> Url {
+fn with_login(url: &Url, variables: &[String]) -> Url {
     let mut url = url.clone();
     if url.scheme().starts_with("http")
         && url.username().is_empty()
-        && let Some(Login { user, password }) = netrc::login(&url)
+        && let Some(Login { user, password }) = netrc::login(&url, variables)
     {
         // These fail only for URLs without a host.
         let _ = url.set_username(&user.replace('%', "%25"));
@@ -113,9 +120,10 @@ fn environment(
     scratch: &Path,
 ) -> Result<Environment, Problem> {
     let mut environment = git_process::environment(url.host_str().unwrap_or_default(), variables);
-    // systemd does not set the variable for services.
-    environment.extend(env::home_dir().map(|home| (OsString::from("HOME"), home.into_os_string())));
     let mut set = |name: &str, value: OsString| environment.insert(name.into(), value);
+    let home = agent_files::home(variables);
+    // Without the variable, curl would find the real directory by the user's id.
+    set("HOME", home.as_deref().unwrap_or(scratch).into());
     set("TMPDIR", scratch.into());
     // Other protocols can run arbitrary programs. Local files are only allowed for URLs that the operator permits.
     set("GIT_ALLOW_PROTOCOL", if url.scheme() == "file" { "file" } else { "http:https:ssh:git" }.into());
@@ -134,6 +142,11 @@ fn environment(
         let path = scratch.join("key");
         write_key(key, &path)?;
         ssh += &format!(" -o IdentitiesOnly=yes -i '{}'", path.display().to_string().replace('\'', r"'\''"));
+    }
+    // `ssh` finds the home directory by the user's id, and older kernels cannot hide it.
+    if home.is_none() {
+        let settings = if Path::new(SSH_SETTINGS).exists() { SSH_SETTINGS } else { "/dev/null" };
+        ssh += &format!(" -F {settings} -o IdentityFile=/dev/null");
     }
     set("GIT_SSH_COMMAND", ssh.into());
     Ok(environment)
@@ -156,21 +169,25 @@ fn write_key(key: &str, path: &Path) -> Result<(), Problem> {
     written.map_err(|error| Problem::Scratch { directory: path.display().to_string(), error })
 }
 
+/// The source repository, if it is on this node, and the files of the agent's user that `git` may read.
+fn readable(url: &Url, variables: &[String]) -> Vec<PathBuf> {
+    let mut paths = Vec::from_iter(url.to_file_path().ok());
+    paths.extend(env::home_dir().map(|home| home.join(KNOWN_HOSTS)));
+    paths.extend(agent_files::home(variables).iter().flat_map(|home| OF_THE_AGENT.map(|path| home.join(path))));
+    paths
+}
+
 struct Git {
     environment: Environment,
     secrets: Vec<String>,
     /// The only directory that `git` may write to.
     scratch: PathBuf,
-    /// The source repository, if it is on this node.
-    source: Option<PathBuf>,
+    readable: Vec<PathBuf>,
 }
 
 impl Git {
     async fn run(&self, directory: &Path, args: &[OsString]) -> Result<(), Problem> {
-        let home = env::home_dir();
-        let of_the_agent = home.iter().flat_map(|home| OF_THE_AGENT.map(|path| home.join(path)));
-        let readable: Vec<PathBuf> = self.source.iter().cloned().chain(of_the_agent).collect();
-        let command = git_process::command("git", &self.environment, Some(&self.scratch), &readable);
+        let command = git_process::command("git", &self.environment, Some(&self.scratch), &self.readable);
         let mut command = command.map_err(|error| Problem::Git(format!("cannot be confined: {error}")))?;
         command.args(args).current_dir(directory);
         let output = git_process::run(command, MAX_OUTPUT).await.map_err(|error| match error.kind() {

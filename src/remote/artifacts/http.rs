@@ -21,8 +21,8 @@ pub fn client(url: &Url, insecure: bool) -> Result<Client, DownloadError> {
 }
 
 /// The headers of the artifact block. If neither they nor the URL contain a password, the one for the host in the agent's `.netrc` is
-/// added.
-pub fn headers(url: &Url, wanted: &BTreeMap<String, String>) -> Result<HeaderMap, Problem> {
+/// added, if `variables` allow that file.
+pub fn headers(url: &Url, wanted: &BTreeMap<String, String>, variables: &[String]) -> Result<HeaderMap, Problem> {
     let mut headers = HeaderMap::new();
     for (name, value) in wanted {
         // The error does not contain the value, which may be a token.
@@ -33,7 +33,7 @@ pub fn headers(url: &Url, wanted: &BTreeMap<String, String>) -> Result<HeaderMap
     }
     if url.username().is_empty()
         && !headers.contains_key(AUTHORIZATION)
-        && let Some(Login { user, password }) = netrc::login(url)
+        && let Some(Login { user, password }) = netrc::login(url, variables)
         && let Ok(mut value) = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
     {
         value.set_sensitive(true);

@@ -13,6 +13,7 @@
 //!
 //! Downloads and the protection against hostile archives are shared with container images (`pannier_download`, `pannier_images::unpack`).
 
+mod agent_files;
 mod checksum;
 mod confine;
 mod error;

@@ -1,10 +1,8 @@
 //! Reads passwords from a `.netrc` file.
 
-use std::env;
-use std::path::PathBuf;
-
 use reqwest::Url;
 
+use crate::agent_files;
 use pannier_util::text_file;
 
 #[derive(Default)]
@@ -13,9 +11,9 @@ pub struct Login {
     pub password: String,
 }
 
-/// The login for the host of `url`. The file is named by `NETRC`, or is in the home directory of the agent's user.
-pub fn login(url: &Url) -> Option<Login> {
-    let path = env::var_os("NETRC").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".netrc")))?;
+/// The login for the host of `url`. `variables`: variables of the agent's environment that may be used.
+pub fn login(url: &Url, variables: &[String]) -> Option<Login> {
+    let path = agent_files::path(variables, "NETRC", ".netrc")?;
     find(&text_file::read_lossy(&path).ok()?, url)
 }
 

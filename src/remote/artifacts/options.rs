@@ -23,7 +23,7 @@ settings! {
         pub decompression_size_limit: u64 = 100_000_000_000, from parse_size;
         /// Maximum number of entries in an archive.
         pub decompression_file_count_limit: u64 = 4096;
-        /// Variables of the agent's environment for `git` and S3, such as `A,B`.
+        /// Variables of the agent's environment for `git` and S3, such as `A,B`. `HOME` gives all jobs the credentials in that directory.
         pub set_environment_variables: Vec<String> = Vec::new(), from parse_names;
         /// Directories on the node from which jobs can fetch files.
         pub file_source_dirs: Vec<PathBuf> = Vec::new(), from absolute_paths;

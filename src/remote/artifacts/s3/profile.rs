@@ -1,9 +1,8 @@
 //! Finds the credentials and the region for S3.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::path::PathBuf;
 
+use crate::agent_files;
 use crate::error::Problem;
 use pannier_download::s3::Credentials;
 use pannier_util::text_file;
@@ -18,10 +17,9 @@ pub struct Profile {
 /// user. `variables`: variables of the agent's environment that may be used.
 pub fn find(options: &BTreeMap<String, String>, variables: &[String]) -> Result<Profile, Problem> {
     let option = |name: &str| options.get(name).filter(|value| !value.is_empty()).cloned();
-    let variable = |name: &str| variables.iter().any(|allowed| allowed == name).then(|| env::var(name).ok()).flatten();
-    let read = |name: &str, default: &str| {
-        let path = variable(name).map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(default)));
-        path.and_then(|path| text_file::read_lossy(&path).ok()).unwrap_or_default()
+    let variable = |name: &str| agent_files::variable(variables, name);
+    let read = |name: &str, in_home: &str| {
+        agent_files::path(variables, name, in_home).and_then(|path| text_file::read_lossy(&path).ok()).unwrap_or_default()
     };
     let name = option("aws_profile").or_else(|| variable("AWS_PROFILE")).unwrap_or_else(|| "default".to_owned());
     let mut values = section(&read("AWS_CONFIG_FILE", ".aws/config"), &name);

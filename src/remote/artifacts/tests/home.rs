@@ -11,15 +11,15 @@ use pannier_util::skipped::skipped;
 
 use crate::support::{ReceivedRequest, Workspace, serve};
 
-/// `fetch-artifact <directory> <source>`
+/// `fetch-artifact <directory> <source> <allowed variable>`
 const FETCH_MODE: &str = "fetch-artifact";
 
 pub fn fetch_mode() -> Option<u8> {
-    let [mode, root, source] = <[String; 3]>::try_from(std::env::args().skip(1).collect::<Vec<_>>()).ok()?;
+    let [mode, root, source, allowed] = <[String; 4]>::try_from(std::env::args().skip(1).collect::<Vec<_>>()).ok()?;
     if mode != FETCH_MODE {
         return None;
     }
-    let place = Workspace::new();
+    let place = Workspace::with(|options, _| options.set_environment_variables = vec![allowed]);
     let mut request = place.request(&source, "any", &[]);
     request.destination.root = root.into();
     let fetched = tokio::runtime::Runtime::new().unwrap().block_on(place.run(&request));
@@ -48,13 +48,19 @@ impl Machine {
         self.0.dir.path().join(name)
     }
 
-    /// The name `git.test` is loopback, by a file to which `/etc/hosts` is a link.
+    /// Fetches as a node whose operator allows the home directory. Without that, the fetch must fail.
     fn fetch(&self, source: &str) -> Result<(), String> {
+        assert!(self.fetch_with(source, "OTHER").is_err(), "{source} is fetched with the credentials of the agent's user");
+        self.fetch_with(source, "HOME")
+    }
+
+    /// The name `git.test` is loopback, by a file to which `/etc/hosts` is a link.
+    fn fetch_with(&self, source: &str, allowed: &str) -> Result<(), String> {
         let script = r#"mkdir -p etc linked; echo "root:x:0:0::$PWD/home:/bin/sh" > etc/passwd; echo 'hosts: files' > etc/nsswitch.conf
             echo 127.0.0.1 git.test > linked/hosts; ln -sf "$PWD/linked/hosts" etc/hosts; mount --bind etc /etc; umask 027; exec "$@""#;
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-ec", script, "sh"]).arg(std::env::current_exe().unwrap());
-        command.arg(FETCH_MODE).arg(self.path("alloc")).arg(source).current_dir(self.path(""));
+        command.arg(FETCH_MODE).arg(self.path("alloc")).args([source, allowed]).current_dir(self.path(""));
         let output = command.env_clear().env("PATH", "/usr/bin:/bin").output().unwrap();
         if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
     }
@@ -78,7 +84,8 @@ fn keys_come_from_the_profiles_of_aws() {
     let keys = |key: &str| format!("aws_access_key_id = {key}\naws_secret_access_key = s\n");
     let (credentials, config) = (format!("[default]\n{}", keys("first")), format!("[profile other]\n{}", keys("second")));
     let Some(machine) = Machine::new(&[(".aws/credentials", &credentials), (".aws/config", &config)]) else { return };
-    let (server, asked) = serve(|_| (200, String::new(), b"text".into()));
+    let is_of_files = |line: &String| line.contains("Credential=first/") || line.contains("Credential=second/");
+    let (server, asked) = serve(move |(_, head)| (if head.iter().any(is_of_files) { 200 } else { 403 }, String::new(), b"text".into()));
     for (query, key) in [("", "first"), ("?aws_profile=other&aws_access_key_id=third&aws_access_key_secret=s", "second")] {
         machine.fetch(&format!("s3::http://{server}/bucket/key{query}")).unwrap();
         let (_, head) = asked.lock().unwrap().pop().unwrap();
