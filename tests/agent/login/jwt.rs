@@ -162,6 +162,30 @@ fn a_pipeline_gets_the_rights_of_its_claims() {
 }
 
 #[test]
+fn a_rule_for_a_public_issuer_must_name_a_customer() {
+    let (server, issuer) = (start_server(), Issuer::new());
+    let mut config = json!({
+        "JWTValidationPubKeys": [issuer.p256.public_key_pem()], "ClaimMappings": {"project_id": "id", "ref": "ref"},
+    });
+    // The method does not name its issuer yet, so only the login can refuse this rule.
+    put_method(&server, "ci", "JWT", &config);
+    put_rule(&server, "ci", r#"value.ref == "main""#, "policy", "submit");
+    let login = |issuer_name: &str, id: u32| request(&issuer.token("ES256", &json!({"iss": issuer_name, "project_id": id, "ref": "main"})));
+    assert_eq!(server.put(LOGIN, &login("https://gitlab.example.org", 13))["Policies"], json!(["submit"]));
+    assert_refused(&server, LOGIN, &login("https://gitlab.com", 13), (400, "a claim such as project_id"));
+
+    config["BoundIssuer"] = json!(["https://gitlab.com"]);
+    put_method(&server, "ci", "JWT", &config);
+    for selector in ["", r#"value.ref == "main""#] {
+        let rule = json!({"AuthMethod": "ci", "Selector": selector, "BindType": "policy", "BindName": "deploy-${value.ref}"});
+        assert_refused(&server, "/v1/acl/binding-rule", &rule, (400, "every customer of gitlab.com"));
+    }
+    put_rule(&server, "ci", "", "policy", "deploy-${value.id}");
+    put_rule(&server, "ci", r#"value.id == "7""#, "policy", "read");
+    assert_eq!(server.put(LOGIN, &login("https://gitlab.com", 7))["Policies"], json!(["read"]));
+}
+
+#[test]
 fn keys_are_cached_and_fetched_again_for_an_unknown_one() {
     let (server, issuer) = (start_server(), Issuer::new());
     let (url, published) = publish(json!([rsa_public_key()]));

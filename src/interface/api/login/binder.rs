@@ -9,12 +9,13 @@ use crate::filter::{Filter, FilterError};
 use pannier_login::{Claims, Identity, interpolate};
 use pannier_model::Text;
 use pannier_model::acl::built_in_policy;
-use pannier_model::auth_method::{AuthMethod, Binding, BindingRule};
+use pannier_model::auth_method::{AuthMethod, Binding, BindingRule, KeySource};
+use pannier_model::public_issuer::PublicIssuer;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
-/// The token for an identity. `None` if no rule gives it a right.
-pub(crate) fn bind(state: &State, method: &AuthMethod, identity: &Identity, now: Timestamp) -> Option<NewToken> {
+/// The token for an identity that `issuer` has signed. `None` if no rule gives it a right.
+pub(crate) fn bind(state: &State, method: &AuthMethod, issuer: &str, identity: &Identity, now: Timestamp) -> Option<NewToken> {
     let (mut is_management, mut policies, mut roles) = (false, BTreeSet::<Text>::new(), BTreeSet::new());
     // A missing claim must not turn `team-${value.name}` into the name of another role.
     let name = |template: &str| interpolate(template, &|name| identity.variable(name).filter(|value| !value.is_empty())).ok();
@@ -25,6 +26,10 @@ pub(crate) fn bind(state: &State, method: &AuthMethod, identity: &Identity, now:
     for rule in state.binding_rules_of(&method.name) {
         // Otherwise `value.misspelt != "x"` would match everybody.
         if unmapped_name(rule, method).is_some() || selects(&rule.selector, identity) != Ok(true) {
+            continue;
+        }
+        if let Err(problem) = check_customer(rule, method, issuer) {
+            tracing::warn!(auth_method = %method.name, rule = %rule.id, "a binding rule is skipped: {problem}");
             continue;
         }
         let warn_missing = |kind: &str, template: &str| {
@@ -73,8 +78,42 @@ fn selects(selector: &str, identity: &Identity) -> Result<bool, FilterError> {
     if selector.is_empty() { Ok(true) } else { Filter::parse(selector)?.matches(&identity.to_json()) }
 }
 
-/// Checks the syntax of a rule's selector and name.
+/// Refuses a rule that would treat all customers of a public issuer alike.
+fn check_customer(rule: &BindingRule, method: &AuthMethod, issuer: &str) -> Result<(), String> {
+    let Some(public) = PublicIssuer::named(issuer) else { return Ok(()) };
+    let filter = Filter::parse(&rule.selector).ok();
+    let selected = filter.as_ref().map(Filter::paths).unwrap_or_default();
+    let is_in_name = |variable: &str| match &rule.binding {
+        Binding::Role(template) | Binding::Policy(template) => interpolate(template, &|name| (name != variable).then_some("")).is_err(),
+        Binding::Management => false,
+    };
+    let is_used = |kind: &str, name: &str| {
+        selected.iter().any(|path| matches!(path, [first, second, ..] if first == kind && second == name))
+            || is_in_name(&format!("{kind}.{name}"))
+    };
+    for (kind, mappings) in [("value", &method.config.value_claims), ("list", &method.config.list_claims)] {
+        if mappings.iter().any(|(claim, name)| public.is_customer_claim(claim) && is_used(kind, name)) {
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "every customer of {} can get a token that the rule matches. Map a claim that names yours in ClaimMappings, such as {}, and test it \
+         in the selector",
+        public.host, public.customer_claims[0]
+    ))
+}
+
+/// Checks a rule that is to be stored.
 pub(crate) fn validate(rule: &BindingRule, method: &AuthMethod) -> Result<(), String> {
+    check_syntax(rule, method)?;
+    let discovered = match &method.config.keys {
+        KeySource::Discovery(url) => Some(url),
+        KeySource::KeySet(_) | KeySource::Pem(_) => None,
+    };
+    method.config.issuers.iter().chain(discovered).try_for_each(|issuer| check_customer(rule, method, issuer))
+}
+
+fn check_syntax(rule: &BindingRule, method: &AuthMethod) -> Result<(), String> {
     if let Binding::Role(template) | Binding::Policy(template) = &rule.binding {
         interpolate(template, &|name| name.strip_prefix("value.").map(|_| ""))
             .map_err(|placeholder| format!("bind name has {placeholder}, but only ${{value.NAME}} can be replaced"))?;

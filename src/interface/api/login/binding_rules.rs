@@ -105,11 +105,7 @@ fn stored(request: AclBindingRule, before: Option<&BindingRule>) -> Result<Bindi
 fn warnings(state: &State, rule: &BindingRule, method: &AuthMethod) -> Vec<String> {
     let mut warnings = Vec::from_iter(binder::unmapped_name(rule, method));
     if rule.selector.is_empty() {
-        warnings.push(format!(
-            "the binding rule {} has no selector, so it matches everybody who has an account at the provider: at GitHub, GitLab.com or \
-             Google, that is anybody",
-            rule.id
-        ));
+        warnings.push(format!("the binding rule {} has no selector, so it matches everybody who has an account at the provider", rule.id));
     }
     let missing = match &rule.binding {
         Binding::Role(name) if state.role_named(name).is_none() => Some(("role", name)),

@@ -19,6 +19,7 @@ use crate::acl::tokens;
 use crate::call::{Call, HandlerResult};
 use pannier_login::{Callback, Claims, ClientSecrets, Identity, LoginAttempt, LoginError, Provider};
 use pannier_model::auth_method::AuthMethod;
+use pannier_model::public_issuer::PublicIssuer;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::login::{AclLoginRequest, OidcAuthUrl, OidcLoginRequest};
 
@@ -113,8 +114,11 @@ async fn issue(call: &Call, method: &AuthMethod, claims: &Claims) -> HandlerResu
     if state.named::<AuthMethod>(&method.name).is_none_or(|now| now.config != method.config) {
         return Err(ApiError::bad_request("the auth method has changed during the login: log in again"));
     }
-    let Some(token) = binder::bind(&state, method, &identity, Timestamp::now()) else {
-        return Err(ApiError::bad_request(format!("no role or policy bindings matched: the rules see {}", identity.to_json())));
+    let issuer = claims.get("iss").and_then(serde_json::Value::as_str).unwrap_or_default();
+    let Some(token) = binder::bind(&state, method, issuer, &identity, Timestamp::now()) else {
+        let advice = PublicIssuer::named(issuer).map(|public| format!("; each must test a claim such as {}", public.customer_claims[0]));
+        let advice = advice.unwrap_or_default();
+        return Err(ApiError::bad_request(format!("no role or policy bindings matched: the rules see {}{advice}", identity.to_json())));
     };
     let token = tokens::issue(call, token, None).await?;
     let subject = claims.get("sub").and_then(serde_json::Value::as_str).unwrap_or_default();
