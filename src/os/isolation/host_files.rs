@@ -54,13 +54,13 @@ impl HostFiles {
             }
         }
         // A container can leave a set-user-id program of root in a directory that it shares with a task on the host's files.
-        let writable = no_devices | if matches!(plan.root, RootPlan::Host { .. }) { mount_api::NOSUID } else { 0 };
+        let shared = no_devices | if matches!(plan.root, RootPlan::Host { .. }) { mount_api::NOSUID } else { 0 };
         let mut mounts = Vec::new();
         if plan.ipc == Namespace::Host && Path::new("/dev/shm").is_dir() {
-            mounts.push(HostMount::take(&MountPlan::bind("/dev/shm", "/dev/shm", false), writable)?);
+            mounts.push(HostMount::take(&MountPlan::bind("/dev/shm", "/dev/shm", false), shared)?);
         }
         for mount in &plan.mounts {
-            mounts.push(HostMount::take(mount, if mount.read_only { no_devices } else { writable })?);
+            mounts.push(HostMount::take(mount, shared)?);
         }
         let mut devices = Vec::new();
         let usual = system_files::USUAL_DEVICES.map(|path| (Path::new(path), Path::new(path)));

@@ -68,8 +68,12 @@ async fn a_task_sees_its_own_view_of_the_host_and_cannot_change_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn set_user_id_bits_have_no_effect_in_the_tasks_directories() {
     let Some(bench) = Bench::new() else { return };
-    let script = r#"for place in /alloc /local /secrets /tmp; do grep -c " $place [^ ]*nosuid" /proc/self/mountinfo; done; true"#;
-    assert_eq!(bench.run(&bench.context("nosuid", script)).await, "1\n1\n1\n1\n");
+    let script = r#"for place in /alloc /local /secrets /tmp /data; do grep -c " $place [^ ]*nosuid" /proc/self/mountinfo; done; true"#;
+    let volume = bench.root().join("volume");
+    fs::create_dir(&volume).unwrap();
+    let mut context = bench.context("nosuid", script);
+    context.sandbox.volumes = vec![MountPlan::bind(&volume, "/data", true)];
+    assert_eq!(bench.run(&context).await, "1\n1\n1\n1\n1\n");
 }
 
 /// Only checks what would be possible: if the isolation fails, the test must not harm the machine.
