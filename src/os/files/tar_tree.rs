@@ -1,29 +1,66 @@
 //! The content of a directory as a tar archive, with owners, permissions and times.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, Metadata, Permissions};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+
+/// File times advance in steps of up to 10 ms. After this pause, each further write changes the time of its file.
+const TIME_STEP: Duration = Duration::from_millis(20);
+
+const CHANGED: &str =
+    "the files have changed while they were read, so the copy would not show one moment. Stop the program that writes them";
 
 /// The directory itself is the entry `.`. Links are not followed. Sockets, pipes and devices have no content, and are left out.
+///
+/// # Errors
+/// Also if anything in the directory changes meanwhile, because such a copy of a database is damaged.
 pub fn write(directory: &Path, output: &mut dyn Write) -> io::Result<()> {
+    let before = fingerprint(directory)?;
+    std::thread::sleep(TIME_STEP);
     let mut archive = tar::Builder::new(output);
     archive.follow_symlinks(false);
+    walk(directory, &mut |name, _| archive.append_path_with_name(directory.join(name), name))?;
+    if fingerprint(directory)? != before {
+        return Err(io::Error::other(CHANGED));
+    }
+    archive.into_inner()?.flush()
+}
+
+/// A number that changes with each write, rename or removal in the directory.
+fn fingerprint(directory: &Path) -> io::Result<u64> {
+    let mut sum = 0_u64;
+    walk(directory, &mut |name, found| {
+        let mut hasher = DefaultHasher::new();
+        (name, found.ino(), found.len(), found.ctime(), found.ctime_nsec()).hash(&mut hasher);
+        sum = sum.wrapping_add(hasher.finish());
+        Ok(())
+    })?;
+    Ok(sum)
+}
+
+/// Visits each file, directory and link with its name below `directory`.
+fn walk(directory: &Path, visit: &mut dyn FnMut(&Path, &Metadata) -> io::Result<()>) -> io::Result<()> {
     let mut open = vec![PathBuf::from(".")];
     while let Some(name) = open.pop() {
         let path = directory.join(&name);
-        let about = |error: io::Error| io::Error::new(error.kind(), format!("{name:?}: {error}"));
-        let kind = fs::symlink_metadata(&path).map_err(about)?.file_type();
-        if kind.is_file() || kind.is_dir() || kind.is_symlink() {
-            archive.append_path_with_name(&path, &name).map_err(about)?;
+        let about = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound if name != Path::new(".") => io::Error::other(CHANGED),
+            kind => io::Error::new(kind, format!("{name:?}: {error}")),
+        };
+        let found = fs::symlink_metadata(&path).map_err(about)?;
+        if found.is_file() || found.is_dir() || found.is_symlink() {
+            visit(&name, &found).map_err(about)?;
         }
-        if kind.is_dir() {
+        if found.is_dir() {
             for entry in fs::read_dir(&path).map_err(about)? {
                 open.push(name.join(entry?.file_name()));
             }
         }
     }
-    archive.into_inner()?.flush()
+    Ok(())
 }
 
 /// Only root can keep the owners.
@@ -51,4 +88,37 @@ pub fn read(input: &mut dyn Read, directory: &Path, keeps_owners: bool) -> io::R
         }
     }
     directories.into_iter().rev().try_for_each(|(path, mode)| fs::set_permissions(path, Permissions::from_mode(mode & 0o7777)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Changes the directory when the first bytes of the archive arrive.
+    struct Disturbing<F>(Option<F>);
+
+    impl<F: FnOnce() -> io::Result<()>> Write for Disturbing<F> {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.take().map_or(Ok(()), |change| change())?;
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_directory_that_changes_while_it_is_read_gives_no_archive() {
+        let archive_with = |change: fn(&Path) -> io::Result<()>| {
+            let directory = tempfile::tempdir().unwrap();
+            let file = directory.path().join("table");
+            fs::write(&file, "old").unwrap();
+            write(directory.path(), &mut Disturbing(Some(|| change(&file)))).map_err(|error| error.to_string())
+        };
+        assert_eq!(archive_with(|file| fs::read(file).map(drop)), Ok(()));
+        assert_eq!(archive_with(|file| fs::write(file, "new")), Err(CHANGED.to_owned()));
+        assert_eq!(archive_with(|file| fs::remove_file(file)), Err(CHANGED.to_owned()));
+        assert_eq!(archive_with(|file| fs::write(file.with_extension("log"), "")), Err(CHANGED.to_owned()));
+    }
 }

@@ -66,7 +66,7 @@ Examples:
   sudo pannier volume export shop_data ./data
   pannier volume export 5e1f20aa-0-9c41d0b2 lost.tar
 
-Stop a database first, or use `pannier volume backup`: its files change while they are read.")]
+The export fails if a file changes meanwhile. So stop a database first, or use `pannier volume backup`.")]
 pub struct ExportArgs {
     /// The name of the volume, or an id from `pannier volume copies`
     #[arg(value_name = "VOLUME|COPY")]
@@ -237,15 +237,13 @@ impl ExportArgs {
                 }
             }
         };
-        if let Some(job) = users(&session, Some(&volume)).await?.iter().find(|row| !is_stopped(row)).map(|row| &row.job_id) {
-            note(&format!("warning: the job {job} uses the volume, so its files may change while they are read"));
-        }
+        let is_used = users(&session, Some(&volume)).await?.iter().any(|row| !is_stopped(row));
         let export = async |task: &RemoteTask| {
             let (output, received) = mpsc::channel(4);
             let writing = start_writing(received, path);
             let ran = task.run(&Builtin::Pack { directory: MOUNT_POINT.to_owned() }.to_command(), mpsc::channel(1).1, output).await;
             let stored = writing.await?;
-            keep(ran.and(stored)?, path)
+            keep(ran.and(stored), path).map_err(|error| if is_used { with_snapshot_advice(&error, &volume.name) } else { error })
         };
         with_task(&session, &volume.name, Some(&volume.node_id), "read_only = true", None, export).await
     }
@@ -268,7 +266,7 @@ async fn export_copy(session: &Session, copy: &VolumeCopy, path: &Path) -> Outco
     };
     let downloaded = Box::pin(download).await.with_context(|| format!("the export of {place} is incomplete; see the log of that node"));
     let stored = writing.await?;
-    keep(downloaded.and(stored)?, path)?;
+    keep(downloaded.and(stored), path)?;
     Ok(Exit::Ok)
 }
 
@@ -279,9 +277,21 @@ fn start_writing(received: mpsc::Receiver<Bytes>, path: &Path) -> JoinHandle<any
     })
 }
 
-/// Gives an archive its name, once it is complete.
-fn keep(archive: Option<tempfile::NamedTempFile>, path: &Path) -> anyhow::Result<()> {
-    if let Some(file) = archive {
+fn with_snapshot_advice(error: &anyhow::Error, name: &str) -> anyhow::Error {
+    anyhow::anyhow!(
+        "{error:#}\nTo export a volume that stays in use, run `pannier volume backup -local {name}` and \
+         `pannier volume restore -local -into COPY {name}`, and export COPY."
+    )
+}
+
+/// Gives an archive its name, once it is complete. After a failure, a directory is emptied again.
+fn keep(written: anyhow::Result<Option<tempfile::NamedTempFile>>, path: &Path) -> anyhow::Result<()> {
+    if written.is_err() && path != Path::new("-") {
+        for entry in fs::read_dir(path).into_iter().flatten().flatten() {
+            let _ = fs::remove_file(entry.path()).or_else(|_| pannier_files::removal::remove_tree(entry.path()));
+        }
+    }
+    if let Some(file) = written? {
         file.persist_noclobber(path)?;
     }
     Ok(())
