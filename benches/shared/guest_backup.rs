@@ -44,6 +44,7 @@ pub fn measure(guest: &Path) -> Times {
     let allocation = agent.allocations("saved")[0]["ID"].as_str().expect("an id").to_owned();
     let exec = |script: &str| agent.cli_ok(&["alloc", "exec", "-i=false", "-t=false", &allocation, "sh", "-c", script]);
     exec(WRITER);
+    agent.cli_ok(&["var", "put", "-force", "backup", "password=of-the-benchmark"]);
 
     let status = || agent.get("/v1/volume/host/disk/backups");
     let mut times = Times::default();

@@ -20,6 +20,7 @@ fn a_backup_outlasts_its_leader_and_is_restored_when_its_node_is_lost() {
     cluster.form();
     cluster.wait("the nodes to be ready", |cluster| MACHINES.iter().all(|name| cluster.node_status(name) == "ready"));
     let leader = cluster.leader();
+    cluster.cli(&leader, &["var", "put", "backup", "password=correct-horse"]);
     let [node, other] = <[String; 2]>::try_from(cluster.other_servers(&leader)).unwrap();
 
     // The action keeps the backup waiting until the leader is dead.

@@ -60,6 +60,7 @@ fn a_guest_outlives_a_reboot_a_move_and_a_restore() {
     cluster.configure(&format!("{plugin}server {{ heartbeat_grace = \"120s\" }}\nclient {{ backup_dirs = [{:?}] }}\n", target.path()));
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
+    cluster.cli("s1", &["var", "put", "backup", "password=correct-horse"]);
     let backup = json!({"Target": target.path(), "Cron": "30 2 29 2 *"});
     let (status, text) = cluster.agent("s1").request("PUT", "/v1/jobs", Some(&job(&image, "Backup", backup)));
     assert_eq!(status, 200, "{text}");

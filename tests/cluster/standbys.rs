@@ -260,6 +260,7 @@ fn an_existing_volume_gets_a_standby_and_switches_without_loss_on_request_at_a_r
     site.submit("s1", &json!({}));
     site.wait_for_writes("s1");
     assert!(site.cluster.cli_refused("s1", &["volume", "failover", "data"]).contains("has no standby"));
+    site.cluster.cli("s1", &["var", "put", "backup", "password=correct-horse"]);
     site.submit("s1", &json!({"Standby": {}, "Backup": {"Target": site.directory.path().join("backups")}}));
     let mut expected = vec!["s1".to_owned()];
     for way in ["request", "reboot", "maintenance"] {
@@ -301,6 +302,7 @@ fn an_existing_volume_gets_a_standby_and_switches_without_loss_on_request_at_a_r
 #[test]
 fn a_restore_needs_no_conversion_on_any_node_and_works_despite_a_damaged_image() {
     let Some(site) = Site::new("restore", &["s1"], &["c1", "c2"]) else { return };
+    site.cluster.cli("s1", &["var", "put", "backup", "password=correct-horse"]);
     site.submit("c1", &json!({"Standby": {"Copies": 0}, "Backup": {"Target": site.directory.path().join("backups")}}));
     site.wait_for_writes("c1");
     let saved = site.stored("data");

@@ -29,6 +29,7 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     let settings = backups.path().join("agent.hcl");
     std::fs::write(&settings, format!("client {{ backup_dirs = [{:?}] }}", backups.path())).unwrap();
     let agent = TestAgent::start_with(&["-config", settings.to_str().unwrap()]);
+    agent.cli_ok(&["var", "put", "backup", "password=correct-horse"]);
     let (image, target) = (registry.push("app:1", &json!({})), backups.path().join("repository"));
     let file = format!(
         "services:\n  web:\n    image: {image}\n    command: httpd -f -p 80\n    stop_signal: SIGKILL\n    environment:\n      PASSWORD: ${{KEY:?}}\n    \

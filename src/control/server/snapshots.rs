@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sha2::Digest as _;
 
-use super::volumes::backups::keep_backup_lists;
+use super::volumes::backups::{keep_backup_lists, pause_backups};
 use super::volumes::interrupted::end_operations;
 use super::{Server, ServerError, cluster_network, ingress, recovery, request_id};
 use pannier_raft::Consistency;
@@ -54,8 +54,10 @@ impl Server {
             let keeps_backups = is_own && keep_backup_lists(&mut saved, &current);
             let awaits_nodes = recovery::mark_awaited_nodes(&mut saved, &current);
             let keeps_sites = recovery::keep_sites(&mut saved, &current);
+            let ends_operations = end_operations(&mut saved);
+            let pauses_backups = pause_backups(&mut saved, &current, is_own);
             let is_changed =
-                end_operations(&mut saved) || keeps_sites || keeps_addresses || keeps_backups || awaits_nodes || has_new_records;
+                ends_operations || pauses_backups || keeps_sites || keeps_addresses || keeps_backups || awaits_nodes || has_new_records;
             let bytes = if is_changed { snapshot::encode(&saved).map_err(internal)? } else { bytes };
             let lost = (!is_own).then(|| ingress::with_paused_addresses(saved));
             let bytes = lost.as_ref().map_or(Ok(bytes), recovery::encode_after_gap)?;

@@ -45,7 +45,7 @@ impl Worker {
                 repository.push(records);
                 Some(repository.len() - 1)
             }
-            (WorkerTask::Restore { snapshot, destination }, _) => {
+            (WorkerTask::Restore { snapshot, destination, .. }, _) => {
                 let newest = repository.len().checked_sub(1).ok_or_else(|| io::Error::other("the repository has no backup"))?;
                 let position: usize = if snapshot.is_empty() { newest } else { snapshot.parse().map_err(io::Error::other)? };
                 fs::write(destination.join(RECORDS), &repository[position])?;

@@ -82,6 +82,9 @@ impl Owner {
         if app.has(Feature::Template) {
             self.set_secret("valid").await;
         }
+        if app.has(Feature::Backup) {
+            volumes::store_backup_password(&self.client).await;
+        }
         self.deploy(Behaviour::Good).await;
         if app.has(Feature::Backup) {
             volumes::back_up(&self.client, self.app).await;

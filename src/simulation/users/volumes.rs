@@ -4,12 +4,19 @@ use std::time::Duration;
 
 use super::client::Client;
 use crate::world::World;
+use pannier_model::variable::{Items, VariableKey, VariableRequest};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
-use pannier_state::requests::{CancelSwitch, FailOverVolume, MoveAction, MoveVolume};
+use pannier_state::requests::{CancelSwitch, ChangeVariable, FailOverVolume, MoveAction, MoveVolume};
 
 /// The volume has some records after this time.
 const FIRST_BACKUP: Duration = Duration::from_secs(12);
+
+pub async fn store_backup_password(client: &Client) {
+    let key = VariableKey { namespace: "default".into(), path: "backup".into() };
+    let items = Items::from([("password".to_owned(), "simulated".to_owned())]);
+    let _ = client.submit(ChangeVariable { key, change: VariableRequest::Write { items, check_index: None, lock: None } }).await;
+}
 
 pub async fn back_up(client: &Client, app: usize) {
     tokio::time::sleep(FIRST_BACKUP).await;

@@ -14,7 +14,6 @@ const BACKUP: &[&str] = &["volume", "backup", "db"];
 impl Site {
     /// Creates the volume `db`, and returns its directory.
     fn create_volume(&self, attributes: &str) -> PathBuf {
-        self.agent.cli_ok(&["var", "put", "backup", &format!("password={PASSWORD}")]);
         let file = self.agent.dir.path().join("volume.hcl");
         fs::write(&file, format!("name = \"db\"\nbackup {{\n{}\n}}", super::block(self.target.path(), attributes))).expect("a file");
         self.agent.cli_ok(&["volume", "create", &file.to_string_lossy()]);
@@ -23,7 +22,11 @@ impl Site {
 
     /// Restores the default backup into a new volume, and reads its `file`.
     fn restored(&self, volume: &str) -> String {
-        self.agent.cli_ok(&["volume", "restore", "-into", volume, "db"]);
+        self.restored_with(&[], volume)
+    }
+
+    fn restored_with(&self, flags: &[&str], volume: &str) -> String {
+        self.agent.cli_ok(&[&["volume", "restore"], flags, &["-into", volume, "db"]].concat());
         self.agent.wait("the restored copy", || data(&self.agent, volume).join("file").exists());
         fs::read_to_string(data(&self.agent, volume).join("file")).expect("the file")
     }
@@ -46,6 +49,7 @@ fn survives(damage: fn(&Path), needs_verification: bool) {
     let first = status(agent)["Backups"][0]["ID"].as_str().expect("an id")[..8].to_owned();
     fs::write(directory.join("other"), "more").expect("a file");
     agent.cli_ok(BACKUP);
+    let second = status(agent)["Backups"][1]["ID"].as_str().expect("an id").to_owned();
     files.push(repository.join("locks").join("0".repeat(64)));
     let intact = site.target.path().join("intact");
     fs::rename(&repository, &intact).expect("a rename");
@@ -58,8 +62,17 @@ fn survives(damage: fn(&Path), needs_verification: bool) {
             fs::write(file, [1; 100]).expect("a lock");
         }
         damage(file);
+        if is_in("snapshots") && file.exists() {
+            // Under another name, the cluster knows nothing about the repository, and only the damage can stop the restore.
+            let other = repository.with_file_name(format!("other-{number}"));
+            std::os::unix::fs::symlink(&repository, &other).expect("a link");
+            let target = site.target.path().to_str().expect("a path");
+            let said = refused(agent, &["volume", "restore", "-from", target, &format!("other-{number}")]);
+            assert!(said.contains("may be the one that is damaged"), "{said}");
+        }
         if Some(file) != data_pack {
-            assert_eq!(site.restored(&format!("copy-{number}")), "content");
+            // The repository lacks the backups that the earlier rounds have added.
+            assert_eq!(site.restored_with(&["-backup", &second], &format!("copy-{number}")), "content");
         }
         let is_harmless = is_in("locks") || is_in("spare-key") || (is_in("snapshots") && !file.exists());
         if needs_verification && !is_harmless {
@@ -105,16 +118,23 @@ fn any_file_may_change() {
 }
 
 #[test]
-fn a_restore_warns_if_the_newest_backup_is_lost() {
+fn a_restore_takes_an_earlier_backup_only_by_its_id() {
     let Some(site) = Site::start() else { return };
-    site.create_volume("");
-    site.agent.cli_ok(BACKUP);
-    site.agent.cli_ok(BACKUP);
-    fs::remove_file(site.repository().join("snapshots").join(status(&site.agent)["Backups"][1]["ID"].as_str().unwrap())).unwrap();
-    let copied = site.agent.cli(&["volume", "restore", "-into", "copy", "db"]);
-    assert!(copied.status.success() && String::from_utf8_lossy(&copied.stderr).contains("an earlier backup was restored"), "{copied:?}");
-    let output = site.agent.cli(&["volume", "restore", "-yes", "db"]);
-    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("may be the newest"), "{output:?}");
+    let (agent, file) = (&site.agent, site.create_volume("").join("file"));
+    for content in ["earlier", "newest"] {
+        fs::write(&file, content).unwrap();
+        agent.cli_ok(BACKUP);
+    }
+    let [earlier, newest] = [0, 1].map(|index| status(agent)["Backups"][index]["ID"].as_str().unwrap().to_owned());
+    fs::remove_file(site.repository().join("snapshots").join(newest)).unwrap();
+    let target = site.target.path().to_str().unwrap();
+    for flags in [&["-yes"][..], &["-into", "copy"], &["-from", target, "-into", "other"]] {
+        let said = refused(agent, &[&["volume", "restore"], flags, &["db"]].concat());
+        assert!(said.contains("is missing or damaged") && said.contains(&format!("-backup {}", &earlier[..8])), "{said}");
+    }
+    assert_eq!(fs::read_to_string(data(agent, "db").join("file")).unwrap(), "newest");
+    agent.cli_ok(&["volume", "restore", "-yes", "-backup", &earlier[..8], "db"]);
+    agent.wait("the earlier data", || fs::read_to_string(data(agent, "db").join("file")).is_ok_and(|content| content == "earlier"));
 }
 
 #[test]

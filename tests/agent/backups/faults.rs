@@ -129,7 +129,6 @@ fn catch_frozen(agent: &TestAgent) -> u32 {
 #[test]
 fn a_frozen_task_is_thawed_whoever_dies() {
     let Some(mut site) = Site::start() else { return };
-    site.agent.cli_ok(&["var", "put", "backup", &format!("password={PASSWORD}")]);
     site.run("verify_interval = \"0s\"", TOUCHER);
     let agent = &mut site.agent;
     agent.wait("the data", || data(agent, "db").join("ready").exists());

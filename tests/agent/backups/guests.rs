@@ -65,6 +65,7 @@ fn a_guest_goes_on_after_its_backup_and_boots_from_the_restored_disk() {
     fs::write(&image, sector_guest::image("saved")).unwrap();
     let plugin = format!("plugin \"qemu\" {{\n config {{\n image_paths = [{:?}]\n}}\n}}\n", images.path());
     let agent = TestAgent::start_persistent(&(configuration(target.path()) + &plugin));
+    super::store_password(&agent);
     agent.run_job(&guest_job(&image, &block(target.path(), "")));
     let first = wait_for_output(&agent, "", "start 1 of saved");
 

@@ -37,6 +37,10 @@ fn configuration(allowed: &Path) -> String {
     format!("server {{\n enabled = true\n bootstrap_expect = 1\n}}\nclient {{\n enabled = true\n backup_dirs = [{allowed:?}]\n}}\n")
 }
 
+fn store_password(agent: &TestAgent) {
+    agent.cli_ok(&["var", "put", "-merge", "backup", &format!("password={PASSWORD}")]);
+}
+
 /// The default schedule would start a backup in a test that runs at midnight.
 const RARELY: &str = "30 2 29 2 *";
 
@@ -84,7 +88,9 @@ impl Site {
     fn start() -> Option<Self> {
         can_run(&["sqlite3", "restic"]).then(|| {
             let target = tempfile::tempdir().expect("a directory");
-            Self { agent: TestAgent::start_persistent(&configuration(target.path())), target }
+            let agent = TestAgent::start_persistent(&configuration(target.path()));
+            store_password(&agent);
+            Self { agent, target }
         })
     }
 
@@ -143,6 +149,22 @@ fn wait_for_writes(agent: &TestAgent) {
 }
 
 #[test]
+fn no_backup_begins_before_a_user_has_stored_its_password() {
+    let Some(site) = Site::start() else { return };
+    let agent = &site.agent;
+    agent.cli_ok(&["var", "purge", "backup"]);
+    site.run("", "exec sleep 600");
+    agent.wait("the advice", || agent.cli_ok(&["status"]).contains("pannier var put -merge backup password=PASSWORD"));
+    assert!(refused(agent, &["volume", "backup", "db"]).contains("has no password"));
+    agent.cli_ok(&["var", "put", "backup/generated", "password=of-an-earlier-release"]);
+    assert!(refused(agent, &["volume", "backup", "db"]).contains("pannier var get backup/generated"));
+    assert!(!site.repository().exists());
+    store_password(agent);
+    agent.cli_ok(&["volume", "backup", "db"]);
+    assert_eq!(status(agent)["Error"], "");
+}
+
+#[test]
 fn a_backup_kills_no_health_check() {
     let Some(site) = Site::start() else { return };
     let script = "cd /data; test -e began && exit; touch began; until test -e continue; do sleep 0.1; done; touch ended";
@@ -169,18 +191,15 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
     }
     assert_eq!((agent.main_pids(), status(agent)["Backups"].as_array().unwrap().len()), (pids, 2));
     for command in [&["status"][..], &["job", "status", "shop"], &["volume", "status", "db"], &["volume", "backups", "db"]] {
-        let reminds = matches!(command, ["status"] | ["volume", "status", _]);
         let shown = agent.cli_ok(command);
         assert!(shown.contains("Last Backup"), "{shown}");
-        assert_eq!(shown.contains("backup/generated"), reminds, "{shown}");
     }
     assert!(agent.get("/v1/metrics").to_string().contains("nomad.backup.age_seconds"));
 
-    let password = agent.cli_ok(&["var", "get", "-item", "password", "backup/generated"]).trim().to_owned();
-    assert!(!agent.log().contains(&password));
-    site.restic(&password, &["check", "--read-data"]);
+    assert!(!agent.log().contains(PASSWORD));
+    site.restic(PASSWORD, &["check", "--read-data"]);
     let restored = agent.dir.path().join("by-restic");
-    site.restic(&password, &["restore", "latest", "--target", restored.to_str().unwrap()]);
+    site.restic(PASSWORD, &["restore", "latest", "--target", restored.to_str().unwrap()]);
     assert_intact(&restored);
     let repository = format!("{}/volumes/default/db", site.target.path().display());
     assert!(refused(agent, &["volume", "backups", "-from", &repository, "db"]).contains("Drop \"/volumes/default/db\""));
@@ -209,7 +228,6 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
 fn a_schedule_an_action_and_a_stop() {
     let Some(site) = Site::start() else { return };
     let agent = &site.agent;
-    agent.cli_ok(&["var", "put", "backup", &format!("password={PASSWORD}")]);
     let script = "trap 'touch /data/clean; exit' INT TERM; rm -f /data/clean; touch /data/started; sleep 1000 & wait";
     site.run("consistency = \"stop\"\naction = \"dump\"", script);
     let directory = data(agent, "db");

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use pannier_kit::containers::can_run;
 use pannier_kit::{TestAgent, comes_true, crash, free_port, program};
 
-use super::{WRITER, assert_intact, configuration, data, job, refused, status, wait_for_writes};
+use super::{WRITER, assert_intact, configuration, data, job, refused, status, store_password, wait_for_writes};
 
 const CREDENTIALS: [&str; 2] = ["access_key_id=key", "secret_access_key=masked-secret"];
 
@@ -69,6 +69,7 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     let (configuration, job) = (configuration("/nowhere".as_ref()), job(&super::block(&bucket.url, ""), WRITER));
     let old = TestAgent::start_persistent(&configuration);
     old.cli_ok(&[&["var", "put", "backup"][..], &CREDENTIALS].concat());
+    store_password(&old);
     old.run_job(&job);
     old.wait_count("shop", "running", 1);
     wait_for_writes(&old);
@@ -110,25 +111,31 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     new.wait_count("shop", "running", 1);
     assert!(data(&new, "db").join("old").exists());
     wait_for_writes(&new);
+    for command in [&["volume", "backup", "db"][..], &["volume", "backup", "-force", "db"], &["operator", "backup", "run"]] {
+        assert!(refused(&new, command).contains("pannier operator resume"));
+    }
+    assert_eq!((&status(&new)["Paused"], &status(&new)["NextTime"]), (&true.into(), &0.into()));
+    assert!(new.cli_ok(&["status"]).contains("The backups are paused"));
+    new.cli_ok(&["operator", "resume"]);
     new.cli_ok(&["volume", "backup", "db"]);
     assert!(new.get("/v1/operator/backup")["Run"].is_null());
     assert_eq!(fs::read_dir(bucket.directory.path().join("acme/cluster/snapshots")).unwrap().count(), 1);
     new.cli_ok(&["operator", "backup", "run"]);
     assert_eq!(new.get("/v1/operator/backup")["Error"], "");
-    let password = new.cli_ok(&["var", "get", "-item", "password", "backup/generated"]);
     drop(new);
 
-    // An empty cluster, with only the volume's password. The job has been started too early, on an empty volume.
+    // An empty cluster has only the bucket's credentials at first, and the job is run before the restore.
     let empty = TestAgent::start_persistent(&configuration);
-    empty.cli_ok(&[&["var", "put", "backup", &format!("password={}", password.trim())][..], &CREDENTIALS].concat());
+    empty.cli_ok(&[&["var", "put", "backup"][..], &CREDENTIALS].concat());
+    empty.run_job(&job);
+    empty.wait("the advice", || empty.cli_ok(&["job", "status", "shop"]).contains("has backups of its name. Store their password"));
+    store_password(&empty);
     assert_eq!(empty.cli_ok(&["volume", "backups", "-from", &bucket.url, "db"]).lines().count(), 4);
     empty.cli_ok(&["volume", "restore", "-from", &bucket.url, "-into", "copy", "db"]);
     empty.wait("the restored copy", || data(&empty, "copy").join("old").exists());
     assert_intact(&data(&empty, "copy"));
-    empty.run_job(&job);
-    empty.wait_count("shop", "running", 1);
-    assert!(refused(&empty, &["volume", "backup", "db"]).contains("an earlier volume"));
-    empty.cli_ok(&["volume", "restore", "-yes", "db"]);
+    assert_eq!(empty.get("/v1/volume/host/db")["HostPath"], "");
+    empty.cli_ok(&["volume", "restore", "db"]);
     empty.wait("the restored copy", || data(&empty, "db").join("old").exists());
     wait_for_writes(&empty);
     empty.cli_ok(&["volume", "backup", "db"]);
@@ -161,8 +168,6 @@ fn a_volume_that_is_newer_than_the_recovered_state_waits_for_its_restore() {
     fs::write(&password, super::PASSWORD).unwrap();
     site.agent.cli_ok(&["operator", "backup", "enable", "-password-file", password.to_str().unwrap(), directory.to_str().unwrap()]);
     site.agent.cli_ok(&["operator", "snapshot", "save", snapshot.to_str().unwrap()]);
-    let item = format!("password={}", super::PASSWORD);
-    site.agent.cli_ok(&["var", "put", "backup", &item]);
     site.run("", "exec sleep 600");
     fs::write(data(&site.agent, "db").join("old"), "row").unwrap();
     site.agent.cli_ok(&["volume", "backup", "db"]);
@@ -177,10 +182,30 @@ fn a_volume_that_is_newer_than_the_recovered_state_waits_for_its_restore() {
     new.cli_ok(&["operator", "snapshot", "restore", snapshot.to_str().unwrap()]);
     new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
     new.cli_ok(&["node", "purge", &lost_node]);
-    new.cli_ok(&["var", "put", "backup", &item]);
     new.run_job(&job(&super::block(&directory, ""), "exec sleep 600"));
-    new.wait("the advice", || new.get("/v1/volumes").to_string().contains("it has a backup from before the recovery"));
+    new.wait("the advice", || new.get("/v1/volumes").to_string().contains("has backups of its name"));
     new.cli_ok(&["volume", "restore", "-yes", "db"]);
     new.wait_count("shop", "running", 1);
     assert!(data(&new, "db").join("old").exists());
+    assert!(refused(&new, &["volume", "backup", "db"]).contains("pannier operator resume"));
+}
+
+#[test]
+fn a_new_volume_starts_empty_beside_backups_only_by_force() {
+    let Some(site) = super::Site::start() else { return };
+    let specification = site.agent.dir.path().join("volume.hcl");
+    fs::write(&specification, format!("name = \"db\"\nbackup {{\n{}\n}}", super::block(site.target.path(), ""))).unwrap();
+    let create = ["volume", "create", specification.to_str().unwrap()];
+    site.agent.cli_ok(&create);
+    fs::write(data(&site.agent, "db").join("old"), "row").unwrap();
+    site.agent.cli_ok(&["volume", "backup", "db"]);
+
+    let new = TestAgent::start_persistent(&configuration(site.target.path()));
+    store_password(&new);
+    let said = refused(&new, &create);
+    assert!(said.contains("pannier volume restore") && said.contains("pannier volume backup -force"), "{said}");
+    assert!(new.cli_ok(&["volume", "backup", "-force", "db"]).contains("starts empty"));
+    assert_eq!(fs::read_dir(data(&new, "db")).unwrap().count(), 0);
+    new.cli_ok(&["volume", "backup", "db"]);
+    assert_eq!(status(&new)["Backups"].as_array().map(Vec::len), Some(2));
 }

@@ -69,7 +69,6 @@ fn a_specification_and_a_restored_state_keep_the_higher_retention() {
     let snapshot = agent.dir.path().join("state.snap");
     site.specify("", "keep_last = 1");
     let id = status(agent)["VolumeID"].as_str().unwrap().to_owned();
-    agent.cli_ok(&["var", "put", "backup", "password=secret"]);
     agent.cli_ok(&["operator", "snapshot", "save", snapshot.to_str().unwrap()]);
     site.specify(&id, "keep_last = 9");
     site.save_and_count(&[]);

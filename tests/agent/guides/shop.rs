@@ -54,6 +54,7 @@ pub(super) fn push_postgres(project: &Project, name: &str, root: &Path, share: &
 
 /// Starts the project with this image for all services, and stores the order `bell`.
 pub(super) fn deploy(operator: &Shell<'_>, image: &str) {
+    operator.project.agent.cli_ok(&["var", "put", "-force", "backup", "password=correct-horse"]);
     // The default schedule would start a backup in a test that runs at midnight.
     let backup = json!({"target": backup_directory(&operator.project.agent), "cron": "0 0 29 2 *"}).to_string();
     let built = format!("image: {image}");

@@ -10,6 +10,7 @@ const CLIENTS: [&str; 3] = ["c1", "c2", "c3"];
 impl Site {
     /// Runs an idle job with the volume `data` on `c1`. Its standby gets the file `orders`, which its backup lacks. Returns the standby.
     fn write_after_backup(&self) -> String {
+        self.cluster.cli("s1", &["var", "put", "backup", "password=correct-horse"]);
         let volume = json!({
             "Type": "host", "Source": "data", "Create": true, "Standby": {"Interval": 1_000_000_000, "Failover": "manual"},
             "Backup": {"Target": self.directory.path().join("backups"), "Cron": "30 2 29 2 *"},

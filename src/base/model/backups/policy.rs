@@ -87,7 +87,7 @@ impl BackupPolicy {
         }
     }
 
-    /// A generated password has a variable of its own, because `var put` with new credentials replaces all items of the other one.
+    /// The variable in which releases up to 0.18 have stored a password that they generated.
     pub fn generated_variable(&self) -> Text {
         format!("{}/generated", self.variable).into()
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::backup_policy::{BackupPolicy, BackupSecrets};
+use crate::backup_policy::{BackupPolicy, BackupSecrets, BackupTarget};
 use crate::backup_repository::EarlierRepository;
 use crate::backup_worker::{Expectation, RepositoryAccess};
 use crate::local_snapshots::LocalSnapshots;
@@ -19,6 +19,10 @@ const LONGEST_RETRY: Duration = Duration::from_secs(3600);
 
 const EMPTIED: &str = "the volume is empty, but its last backup has data, so this one does not count. Mount its disk or restore it; if it \
                        was emptied on purpose, go on by a backup with -force";
+
+/// Why a recovered cluster takes no backups, and the way out.
+pub const PAUSED: &str = "the backups are paused, because their target is that of the cluster whose state was recovered here. If that \
+                          cluster is out of service, run `pannier operator resume`";
 
 /// The state lists only the newest backups of a repository.
 pub(super) const MAX_LISTED: usize = 200;
@@ -44,6 +48,7 @@ pub struct Backups {
     pub tag: Text,
     /// The cluster's [`BackupSecrets`], sealed with the servers' key. They are no variable, because they open all variables.
     pub sealed_secrets: Vec<u8>,
+    /// An earlier release has generated the password.
     pub has_generated_password: bool,
     /// The schedule is fulfilled up to this time.
     pub settled_at: Timestamp,
@@ -71,6 +76,12 @@ pub struct Backups {
     pub earlier: Vec<EarlierRepository>,
     #[serde(default)]
     pub local: Option<LocalSnapshots>,
+    /// The target is that of the cluster whose state was recovered here. Nothing is written to it until this cluster takes over.
+    #[serde(default)]
+    pub is_paused: bool,
+    /// A user lets the new volume start empty beside the backups of an earlier one. It counts until the volume's first backup.
+    #[serde(default)]
+    pub starts_empty: bool,
 }
 
 /// The data that stayed on a node when its volume was restored on another one. Nothing uses or removes it.
@@ -187,6 +198,9 @@ pub struct BackupOutcome {
     pub paused_for: Duration,
     pub verification: Option<Verification>,
     pub error: Option<Text>,
+    /// A listing has found a repository, although it may not have been able to read it.
+    #[serde(default)]
+    pub has_repository: bool,
 }
 
 /// What a node has to do for one volume.
@@ -201,6 +215,9 @@ pub struct BackupOrder {
     /// For the first backup in a new repository: the one before it. If a directory lacks that, its disk may not be mounted.
     #[serde(default)]
     pub predecessor: Option<Text>,
+    /// For a restore: the newest backup that the cluster has seen in the repository.
+    #[serde(default)]
+    pub newest_known: Option<SavedBackup>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -244,7 +261,13 @@ impl Backups {
             restored_at: None,
             earlier: Vec::new(),
             local: None,
+            is_paused: false,
+            starts_empty: false,
         }
+    }
+
+    pub fn target(&self) -> Option<&BackupTarget> {
+        self.policy.as_ref().map(|policy| &policy.target)
     }
 
     /// Follows a new or changed block. What is known about another target is dropped.
@@ -252,6 +275,7 @@ impl Backups {
         if self.policy.as_ref().is_some_and(|old| old.target != policy.target) {
             (self.snapshots, self.verification, self.failure) = (Vec::new(), None, None);
             self.earlier.clear();
+            self.starts_empty = false;
         }
         if !self.is_scheduled {
             self.settled_at = now;
@@ -263,7 +287,7 @@ impl Backups {
     ///
     /// After the clock was set back, the age of the last backup is unknown, so one is due at once.
     pub fn next_backup(&self, now: Timestamp) -> Option<Timestamp> {
-        let policy = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore)?;
+        let policy = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore && !self.is_paused)?;
         // A backup that has saved nothing leaves the schedule unfulfilled, whoever has started it.
         let is_unsaved = self.last_run.as_ref().is_some_and(|last| !last.is_restore && last.started_at > self.settled_at);
         let is_due = self.settled_at.is_ahead_of(now) || (is_unsaved && self.failure.is_some());
@@ -321,7 +345,7 @@ impl Backups {
         if run.is_restore() && self.earlier.iter().any(|earlier| earlier.repository == run.repository) {
             outcome.snapshots = None;
         }
-        let BackupOutcome { snapshot, snapshots, paused_for, mut verification, error } = outcome;
+        let BackupOutcome { snapshot, snapshots, paused_for, mut verification, error, .. } = outcome;
         let is_own = run.repository == self.repository && self.policy.as_ref().is_none_or(|own| own.target == run.policy.target);
         if let Some(snapshots) = snapshots.filter(|_| is_own) {
             // The newest backup is lost if an earlier one has taken its place.
@@ -342,6 +366,7 @@ impl Backups {
         if !is_restore {
             if snapshot.is_some() {
                 (self.settled_at, self.paused_for) = (run.started_at, paused_for);
+                self.starts_empty = false;
             }
             let count = self.failure.as_ref().map_or(1, |failure| failure.count.saturating_add(1));
             self.failure = error.clone().map(|message| BackupFailure { message, at: now, count });

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Text;
 use crate::backup_policy::{BackupPolicy, BackupSecrets, BackupTarget, Retention};
-use crate::volume_backup::{BackupOutcome, BackupProgress};
+use crate::volume_backup::{BackupOutcome, BackupProgress, SavedBackup};
 
 /// The argument that makes the program a worker.
 pub const WORKER_MODE: &str = "backup-worker";
@@ -38,6 +38,9 @@ pub enum WorkerTask {
     Restore {
         snapshot: Text,
         destination: PathBuf,
+        /// A restore of the newest backup fails if the repository has neither this one nor a later one.
+        #[serde(default)]
+        newest_known: Option<SavedBackup>,
     },
 }
 

@@ -149,6 +149,9 @@ pub struct VolumeClaim {
 }
 
 impl Volume {
+    /// How the reason begins for which [`Self::is_stopped_at_backups`] holds.
+    pub const STOPPED_AT_BACKUPS: &str = "it does not start empty";
+
     /// A pending volume of the plugin `mkdir`, without a capacity.
     pub fn new(id: VolumeId, namespace: Text, name: Text, node: NodeId, now: Timestamp) -> Self {
         Self {
@@ -215,6 +218,11 @@ impl Volume {
     /// Whether no other volume of the namespace may have its name, on any node.
     pub fn has_unique_name(&self) -> bool {
         self.creator.is_some() && !self.is_per_node()
+    }
+
+    /// Whether the new volume waits because its target has backups of its name.
+    pub fn is_stopped_at_backups(&self) -> bool {
+        matches!(&self.status, VolumeStatus::Failed { reason } if reason.starts_with(Self::STOPPED_AT_BACKUPS))
     }
 
     /// The directory on its node, once that has reported it.

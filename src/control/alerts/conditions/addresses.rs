@@ -6,7 +6,7 @@ use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::ingress_address::{DnsZone, FloatingAddress};
 use pannier_state::State;
 
-const PAUSED: &str = "it is from the state of another cluster. If that one is out of service, run `pannier ingress resume`";
+const PAUSED: &str = "it is from the state of another cluster. If that one is out of service, run `pannier operator resume`";
 
 fn add_maintenance(found: &mut Conditions, state: &State) {
     for HostMaintenance { namespace, host, .. } in state.objects::<HostMaintenance>().map(|row| &**row) {

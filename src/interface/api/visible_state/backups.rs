@@ -94,6 +94,7 @@ impl VisibleState {
             damaged: row.verification.as_ref().is_some_and(|verification| verification.is_damaged),
             paused_for: u64::try_from(row.paused_for.as_nanos()).unwrap_or(u64::MAX),
             awaits_restore: row.awaits_restore,
+            paused: row.is_paused,
             run: row.run.as_ref().filter(|run| run.local.is_none() || run.is_restore()).map(describe_run),
             last_run: row.last_run.as_ref().map(describe_result),
         })

@@ -39,12 +39,13 @@ pub(crate) fn job_warnings(state: &State, job: &Job, servers: usize) -> BTreeSet
                 warnings.extend(standby_warnings(state, job, request, policy, is_new, servers));
             }
             if let Some(policy) = &request.backup
-                && matches!(policy.target, BackupTarget::S3(_))
                 && state.variable(namespace, &policy.variable).is_none()
+                && (matches!(policy.target, BackupTarget::S3(_)) || state.variable(namespace, &policy.generated_variable()).is_none())
             {
+                let credentials =
+                    if matches!(policy.target, BackupTarget::S3(_)) { ", `access_key_id` and `secret_access_key`" } else { "" };
                 warnings.insert(format!(
-                    "volume {label:?}: backups fail until the variable {:?} has `access_key_id` and `secret_access_key`: \
-                     see `pannier var put`",
+                    "volume {label:?}: backups fail until the variable {:?} has `password`{credentials}: see `pannier var put`",
                     policy.variable
                 ));
             }

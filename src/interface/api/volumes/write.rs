@@ -37,6 +37,10 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
     let (id, index) = store(&call, &given, origin).await?;
     let volume = reported(&call, id).await.ok_or_else(|| ApiError::not_found("the volume was removed meanwhile"))?;
     if let VolumeStatus::Failed { reason } = &volume.status {
+        // The volume stays, because both ways out name it.
+        if volume.is_stopped_at_backups() {
+            return Err(ApiError::bad_request(format!("the volume waits: {reason}")));
+        }
         if given.id.is_empty() {
             forget(&call, &volume).await?;
         }

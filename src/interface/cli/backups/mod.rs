@@ -42,7 +42,7 @@ async fn state_reminder(client: &Client, all: &[BackupStatus]) -> Option<String>
         .iter()
         .filter(|status| !status.name.is_empty() && status.next_time > 0)
         .find_map(|status| status.policy.as_ref()?.target.as_ref())?;
-    let is_missing = client.backups("").await.map_or_else(|error| error.is_not_found(), |state| state.next_time == 0);
+    let is_missing = client.backups("").await.map_or_else(|error| error.is_not_found(), |state| state.next_time == 0 && !state.paused);
     is_missing.then(|| {
         format!(
             "The cluster's state has no backup. A recovery needs it for the jobs, the variables and the passwords of these backups:\n  \
@@ -62,13 +62,14 @@ pub fn summary(all: &[BackupStatus], reminder: Reminder, style: Style) -> String
         let title = status.title();
         let name = if status.name.is_empty() { "(cluster state)" } else { &title };
         table.row([name.into(), age(status).into(), time::at(status.next_time).into(), condition(status)]);
-        notes.extend(status.problem().map(|problem| printable(&format!("{name}: {problem}"))));
+        notes.extend(status.problem().filter(|_| !status.paused).map(|problem| printable(&format!("{name}: {problem}"))));
         notes.extend(status.left_copy_note().map(|note| printable(&format!("{name}: {note}"))));
         if status.pending_retention.is_some() {
             notes.push(printable(&format!("{name}: a lower retention is not confirmed: see `pannier volume backups VOLUME`")));
         }
         notes.extend(status.password_reminder().filter(|text| reminder == Reminder::Shown && !notes.contains(text)));
     }
+    notes.extend(all.iter().find(|status| status.paused).and_then(BackupStatus::problem).map(|problem| format!("Note: {problem}")));
     let with_earlier = all.iter().filter(|status| !status.earlier_repositories.is_empty()).count();
     if with_earlier > 0 {
         notes.push(format!("Volumes with an earlier repository that is not pruned: {with_earlier}. See `pannier volume backups VOLUME`"));
@@ -121,6 +122,7 @@ fn age(status: &BackupStatus) -> String {
 fn condition(status: &BackupStatus) -> Cell {
     match &status.run {
         Some(run) => Cell::status("pending").with_text(&format!("{} ({})", if run.restore { "restore" } else { "backup" }, run.step)),
+        None if status.paused => Cell::status("paused"),
         None if status.problem().is_some() => Cell::status("failed"),
         None if status.next_time == 0 => "not scheduled".into(),
         None if status.backups.is_empty() => Cell::status("pending"),

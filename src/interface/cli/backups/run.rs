@@ -37,7 +37,7 @@ pub struct Waiting {
     detach: bool,
     /// Print JSON
     #[arg(long)]
-    json: bool,
+    pub json: bool,
 }
 
 /// The flags of a command that starts a backup.
@@ -46,9 +46,10 @@ pub struct BackupFlags {
     /// Read all saved data back afterwards, and check it
     #[arg(long)]
     verify: bool,
-    /// Go on if the repository is missing, or has the backups of an earlier volume or cluster, or if the volume has become empty
+    /// Go on if the repository is missing, or has the backups of an earlier volume or cluster, or if the volume has become empty. A new
+    /// volume that waits at such backups starts empty
     #[arg(long)]
-    force: bool,
+    pub force: bool,
     #[command(flatten)]
     pub waiting: Waiting,
 }
@@ -129,10 +130,6 @@ impl Waiting {
             show(self.json, &status, || line)?;
         }
         match (result.error.as_str(), result.restore) {
-            ("", true) if status.damaged => {
-                note(super::DAMAGE_WARNING);
-                Ok(Exit::Ok)
-            }
             ("", _) => Ok(Exit::Ok),
             (error, true) if status.awaits_restore => {
                 bail!("the restore has failed: {}\nNo task can use the empty {subject}: repeat the restore, or delete it", printable(error))

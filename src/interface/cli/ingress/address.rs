@@ -1,4 +1,4 @@
-//! `ingress address ...` and `ingress resume`.
+//! `ingress address ...`.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -68,18 +68,6 @@ pub struct RemoveArgs {
     connection: Connection,
 }
 
-/// Take over the floating addresses and DNS records of the cluster whose state was restored here
-#[derive(Args)]
-#[command(after_help = "\
-Visitors then reach this cluster. Do not run this in the rehearsal of a recovery.
-
-Examples:
-  pannier ingress resume")]
-pub struct ResumeArgs {
-    #[command(flatten)]
-    connection: Connection,
-}
-
 impl AddressCommand {
     pub async fn run(self) -> Outcome {
         match self {
@@ -107,14 +95,6 @@ impl AddressCommand {
                 print(&format!("Removed the floating address {}.", args.ip))?;
             }
         }
-        Ok(Exit::Ok)
-    }
-}
-
-impl ResumeArgs {
-    pub async fn run(self) -> Outcome {
-        let all = self.connection.open()?.client.resume_ingress_addresses().await?;
-        print(&format!("The cluster keeps {} floating addresses and the records in {} zones.", all.floating.len(), all.zones.len()))?;
         Ok(Exit::Ok)
     }
 }

@@ -24,7 +24,8 @@ pub enum IngressCommand {
     /// Keep the DNS records of the hosts at the working nodes
     #[command(subcommand, after_help = "Examples:\n  pannier ingress dns add example.org -provider cloudflare < token.txt")]
     Dns(dns::DnsCommand),
-    Resume(address::ResumeArgs),
+    /// The same as `pannier operator resume`
+    Resume(crate::operator::ResumeArgs),
     Maintenance(maintenance::MaintenanceArgs),
     #[command(flatten)]
     Certificates(super::certificates::Command),

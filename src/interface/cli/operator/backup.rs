@@ -225,7 +225,8 @@ impl<'a> ClusterRepository<'a> {
     ) -> anyhow::Result<(ArchiveMeta, Vec<u8>, SavedImages)> {
         let access = RepositoryAccess { repository: IMAGES_REPOSITORY.into(), ..self.access.clone() };
         DirBuilder::new().mode(0o700).create(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        let task = WorkerTask::Restore { snapshot: backup.unwrap_or_default().into(), destination: directory.to_owned() };
+        let task =
+            WorkerTask::Restore { snapshot: backup.unwrap_or_default().into(), destination: directory.to_owned(), newest_known: None };
         let fetched = self.execute(task).await.inspect_err(|_| drop(pannier_files::removal::remove_tree(directory)))?;
         let backup = fetched.snapshot.context("no backup was restored")?;
         let state = fs::read(directory.join(STATE_FILE)).context("the backup has no state")?;

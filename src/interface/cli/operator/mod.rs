@@ -8,6 +8,7 @@ mod keyring;
 mod metrics;
 mod raft;
 mod recover;
+mod resume;
 mod saved_images;
 mod scheduler;
 mod snapshot;
@@ -26,6 +27,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_bytes};
 use super::stopped_agent::Repairs;
 use pannier_client::{Address, ApiRequest};
+pub(crate) use resume::ResumeArgs;
 
 #[derive(Subcommand)]
 pub enum OperatorCommand {
@@ -62,6 +64,7 @@ pub enum OperatorCommand {
     #[command(subcommand, after_help = "Examples:\n  pannier operator backup enable s3://acme-backups\n  pannier operator backup status")]
     Backup(backup::BackupCommand),
     Recover(recover::RecoverArgs),
+    Resume(ResumeArgs),
 }
 
 impl OperatorCommand {
@@ -79,6 +82,7 @@ impl OperatorCommand {
             Self::Upgrade(args) => Box::pin(args.run()).await,
             Self::Snapshot(command) => command.run(repairs.state_reader).await,
             Self::Recover(args) => Box::pin(args.run(repairs)).await,
+            Self::Resume(args) => args.run().await,
             Self::Backup(command) => Box::pin(command.run(repairs.state_reader)).await,
         }
     }

@@ -165,6 +165,8 @@ fn describe(recovery: &Recovery) -> String {
         lines.push("  here:          pannier token join create -role client -uses COUNT".to_owned());
         lines.push("  on each node:  pannier install -join ADDRESS -token TOKEN".to_owned());
         lines.push("`pannier status` lists the nodes that have not joined, and the commands that restore their volumes.".to_owned());
+        lines.push("This cluster takes no backups, and changes no DNS record or floating address, until it takes over.".to_owned());
+        lines.push("Unless this is a rehearsal, run last: pannier operator resume".to_owned());
         for image in &recovery.missing_images {
             lines.push(format!("The image {image} was not recovered. Push it again, unless a surviving node has it."));
         }

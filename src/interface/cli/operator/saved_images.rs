@@ -42,7 +42,7 @@ impl SavedImages {
         let mut backups = repository::execute(self.access.clone(), WorkerTask::List).await?.snapshots.unwrap_or_default();
         backups.sort_by_key(|backup| backup.time.0.abs_diff(self.state_time.0));
         for backup in backups.into_iter().take(TRIED_BACKUPS) {
-            let task = WorkerTask::Restore { snapshot: backup.id, destination: download.to_owned() };
+            let task = WorkerTask::Restore { snapshot: backup.id, destination: download.to_owned(), newest_known: None };
             repository::execute(self.access.clone(), task).await?;
             move_files(download, directory).with_context(|| format!("cannot write to {}", directory.display()))?;
             missing.retain(|image| !image.parts().all(|part| directory.join(image.file_name(part)).exists()));

@@ -6,11 +6,10 @@ use super::{AtSite, local_snapshots};
 use crate::backups::run::{BackupFlags, Place};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
-use crate::output::{note, print};
+use crate::output::{print, show};
 use crate::sites::choice;
-use crate::style::printable;
-use pannier_client::Client;
-use pannier_model::backup_policy::BackupSecrets;
+
+const STARTS_EMPTY: &str = "The volume starts empty. The earlier backups stay at the target, and its own will become the newest.";
 
 /// Save a volume now, as its backup block says
 ///
@@ -79,22 +78,11 @@ impl BackupArgs {
         {
             anyhow::bail!(absence);
         }
-        let exit = self.flags.back_up(&client, &volume.id, self.confirm_retention).await?;
-        remind_of_password(&client, &volume.id).await;
-        Ok(exit)
-    }
-}
-
-/// Shows a generated password with the first backup, on a terminal only: other output may end up in a log.
-async fn remind_of_password(client: &Client, volume: &str) {
-    let status = client.backups(volume).await.unwrap_or_default();
-    let Some(reminder) = status.password_reminder() else { return };
-    if status.backups.len() <= 1
-        && std::io::IsTerminal::is_terminal(&std::io::stderr())
-        && let Ok(variable) = client.variable(&status.generated_password_variable).await
-        && let Some(password) = variable.items.as_ref().and_then(|items| items.get(BackupSecrets::PASSWORD))
-    {
-        note(&format!("Password: {}", printable(password)));
-        note(&reminder);
+        if self.flags.force && volume.host_path.is_empty() {
+            let started = client.start_backup(&volume.id, false, true, false).await?;
+            show(self.flags.waiting.json, &started, || STARTS_EMPTY.to_owned())?;
+            return Ok(Exit::Ok);
+        }
+        self.flags.back_up(&client, &volume.id, self.confirm_retention).await
     }
 }

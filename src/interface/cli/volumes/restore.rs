@@ -13,7 +13,7 @@ use crate::style::printable;
 use crate::{resolve, stdin};
 use pannier_client::Client;
 use pannier_model::backup_repository::without_id;
-use pannier_wire::types::backup::{Backup, BackupStarted, CUT_OFF_WARNING, RestoreRequest};
+use pannier_wire::types::backup::{CUT_OFF_WARNING, RestoreRequest};
 use pannier_wire::types::volume::HostVolume;
 
 /// Restore a backup into a new volume, or replace the data of a volume by it
@@ -89,30 +89,18 @@ impl RestoreArgs {
         }
         // The answer to the question counts only after that warning.
         let abandon_node = Some(self.yes || is_unavailable);
-        let replace = self.yes || Box::pin(self.confirm(&client, destination)).await?;
+        let has_no_data = replaced.as_ref().is_some_and(|volume| volume.host_path.is_empty());
+        let replace = self.yes || has_no_data || Box::pin(self.confirm(&client, destination)).await?;
         let retired = replaced.as_ref().and_then(retired_note);
         let (backup, into) = (self.backup.clone().unwrap_or_default(), self.into.clone().unwrap_or_default());
-        let known = Box::pin(self.known_backups(&client, &name)).await;
         let request = RestoreRequest { name, backup, into, node_id, from, replace, abandon_node, site, local: self.local };
         let started = client.restore_volume(&request).await?;
         let followed = self.waiting.follow(&client, &started, self.place(), retired).await;
-        let exit = followed.map_err(|error| self.source.with_advice(error, &session, self.at.site.as_deref(), &self.volume))?;
-        if let Some(warning) = Box::pin(fallback_warning(&client, &started, &known)).await {
-            note(&warning);
-        }
-        Ok(exit)
+        followed.map_err(|error| self.source.with_advice(error, &session, self.at.site.as_deref(), &self.volume))
     }
 
     fn place(&self) -> Place {
         if self.local { Place::Local } else { Place::Target }
-    }
-
-    /// The backups of the saved volume, if another volume is to get the newest. That volume's status does not show the repository's damage.
-    async fn known_backups(&self, client: &Client, volume: &str) -> Vec<Backup> {
-        if self.local || self.into.is_none() || self.backup.is_some() || self.source.block().is_some() {
-            return Vec::new();
-        }
-        client.backups(volume).await.map(|status| status.backups).unwrap_or_default()
     }
 
     /// Whether the user agrees to replace data. `false` if there is none.
@@ -150,18 +138,6 @@ async fn volume_at_site(client: &Client, site: &str, name: &str) -> Option<Strin
     let mut volumes = client.list_volumes(&Default::default()).await.ok()?;
     volumes.retain(|volume| volume.site == site && volume.name == name);
     if volumes.len() == 1 { volumes.pop().map(|volume| volume.id) } else { None }
-}
-
-/// A warning if the restore has taken one of the `known` backups, but not the newest.
-async fn fallback_warning(client: &Client, started: &BackupStarted, known: &[Backup]) -> Option<String> {
-    let (newest, earlier) = known.split_last()?;
-    let run = client.backups(&started.volume_id).await.ok()?.last_run?;
-    let restored = run.backup?;
-    let is_earlier = earlier.iter().any(|backup| backup.id == restored.id);
-    if run.start_time != started.start_time || !is_earlier {
-        return None;
-    }
-    Some(format!("Warning: an earlier backup was restored, because that of {} is missing or damaged.", crate::time::at(newest.time)))
 }
 
 /// Where the volume's node will keep the data that a restore replaces. `None` if there is no data.

@@ -13,6 +13,7 @@ pub fn summary(status: Option<&BackupStatus>) -> Markup {
         @match status.map(|status| (status, status.backups.last())) {
             None => { (Severity::Over.label("no backups")) }
             Some((status, _)) if status.run.is_some() => { (Severity::Busy.label("in progress")) }
+            Some((status, _)) if status.paused => { (Severity::Bad.label("paused")) }
             Some((status, _)) if status.problem().is_some() => { (Severity::Bad.label("backup failed")) }
             Some((_, None)) => { (Severity::Over.label("none yet")) }
             Some((_, Some(last))) => { (components::state("saved")) span class="quiet" { " · " (components::time(Timestamp(last.time))) } }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use pannier_jobspec::json::types::ApiBackup;
-use pannier_model::volume_backup::SavedBackup;
+use pannier_model::volume_backup::{PAUSED, SavedBackup};
 
 /// The backups of one volume, or of the cluster's state.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct BackupStatus {
     pub policy: Option<ApiBackup>,
     /// As `restic -r` takes it.
     pub repository: String,
-    /// The variable with the generated password. Empty if the user has given one.
+    /// The variable with the password that an earlier release has generated. Empty if the user has given one.
     pub generated_password_variable: String,
     /// 0 if none is scheduled.
     pub next_time: i64,
@@ -43,6 +43,8 @@ pub struct BackupStatus {
     pub site: String,
     /// `Backups` includes their backups.
     pub earlier_repositories: Vec<EarlierRepository>,
+    /// The target is that of the cluster whose state was recovered here. Nothing is written to it until this cluster takes over.
+    pub paused: bool,
 }
 
 /// A repository that the volume has left. It is no longer written or pruned.
@@ -187,6 +189,7 @@ impl BackupStatus {
             Some(last) if self.awaits_restore && self.run.is_none() => {
                 Some(format!("it has no data: the restore has failed: {}", last.error))
             }
+            _ if self.paused => Some(PAUSED.to_owned()),
             Some(last) if self.damaged && !last.restore && last.backup.is_some() && !self.error.is_empty() => {
                 Some(format!("the last backup has found damage: {}", self.error))
             }

@@ -19,7 +19,7 @@ const MAX_ZONES: usize = 100;
 /// The test of a new zone must end before the request for it does.
 const TEST_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The leader's own writes may come between the reading and the writing of a zone.
+/// The leader's own writes may come between the reading and the writing of a row.
 const MAX_ATTEMPTS: u32 = 5;
 
 /// The only item of a zone's credentials.
@@ -35,19 +35,18 @@ fn invalid(problem: String) -> ServerError {
 }
 
 /// The writes that pause or resume all addresses and zones.
-fn pausing(state: &State, is_paused: bool) -> Command {
+fn pausing(state: &State, is_paused: bool) -> Vec<AnyWrite> {
     let addresses = state.objects::<FloatingAddress>().filter(|row| row.is_paused != is_paused);
     let addresses =
         addresses.map(|row| Write::put(FloatingAddress { is_paused, holder: None, problem: None, ..FloatingAddress::clone(row) }).into());
     let zones = state.objects::<DnsZone>().filter(|row| row.is_paused != is_paused);
-    let writes: Vec<AnyWrite> = addresses.chain(zones.map(|row| Write::put(DnsZone { is_paused, ..DnsZone::clone(row) }).into())).collect();
-    Command::WriteObjects { writes }
+    addresses.chain(zones.map(|row| Write::put(DnsZone { is_paused, ..DnsZone::clone(row) }).into())).collect()
 }
 
 /// For the state of another cluster. Otherwise the rehearsal of a recovery would take the visitors from the real site.
 pub(crate) fn with_paused_addresses(mut state: State) -> State {
     if super::is_needed(&state) {
-        let _ = state.apply(state.index() + 1, &Request { id: 0, command: pausing(&state, true) });
+        let _ = state.apply(state.index() + 1, &Request { id: 0, command: Command::WriteObjects { writes: pausing(&state, true) } });
     }
     state
 }
@@ -72,7 +71,7 @@ impl Server {
     pub(crate) async fn change_addresses(&self, change: ChangeAddresses) -> Result<u64, ServerError> {
         match change {
             ChangeAddresses::AddFloating(address) => self.add_floating(address).await,
-            ChangeAddresses::Resume => Ok(self.propose(pausing(&self.store().load(), false)).await?.index),
+            ChangeAddresses::Resume => self.take_over().await,
             ChangeAddresses::PutZone { name, provider, ttl, publishes_private, exceptions, replace } => {
                 let state = self.store().load();
                 match state.object::<DnsZone>(&name) {
@@ -107,6 +106,19 @@ impl Server {
                 Ok(self.propose(Write::put(zone).into()).await?.index)
             }
         }
+    }
+
+    /// Resumes all that a recovered cluster has left to the lost one: addresses, zones and backups.
+    async fn take_over(&self) -> Result<u64, ServerError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let state = self.store().load();
+            let writes = [pausing(&state, false), crate::volumes::backups::resume_backups(&state)].concat();
+            match self.propose(Command::WriteObjects { writes }).await {
+                Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) => {}
+                result => return Ok(result?.index),
+            }
+        }
+        Err(ServerError::Timeout)
     }
 
     async fn add_floating(&self, address: FloatingAddress) -> Result<u64, ServerError> {

@@ -44,7 +44,7 @@ impl Controller for BackupScheduler {
         self.next = decision.next;
         self.watched = if state.volumes().next().is_none() { 2 } else { TABLES.len() - usize::from(!decision.awaits_users) };
         if decision.steps.is_empty() {
-            decision.steps.extend(secrets::outdated_rows(server, &state).map(Step::Update));
+            decision.steps.extend(state.objects::<Backups>().filter_map(|row| step_for_secrets(server, &state, row, now)));
         }
         let mut result = Ok(());
         for step in decision.steps {
@@ -69,13 +69,26 @@ impl Controller for BackupScheduler {
     }
 }
 
+/// A backup that has never run is tried at once if its secrets are missing, so that the user does not learn of it only at night.
+fn step_for_secrets(server: &Server, state: &State, row: &Backups, now: Timestamp) -> Option<Step> {
+    let has_generated_password = secrets::has_generated_password(server, state, row)?;
+    if has_generated_password != row.has_generated_password {
+        return Some(Step::Update(Backups { has_generated_password, ..row.clone() }));
+    }
+    let volume = decision::volume_of(state, row)?;
+    let is_untried = row.last_run.is_none() && row.run.is_none() && row.next_backup(now).is_some();
+    if !is_untried || !decision::is_available(state, volume) {
+        return None;
+    }
+    let mut next = scopes::switched(state, row);
+    next.run = decision::backup_run(&next, Some(volume.node), false, false, now);
+    secrets::check_backup(server, &volume.namespace, &next).is_err().then(|| Step::Begin(row.clone()))
+}
+
 async fn execute(server: &Server, state: &State, step: Step) -> Result<(), ServerError> {
     match step {
         Step::Remove(subject) => propose(server, vec![Write::<Backups>::delete(subject).into()]).await,
-        Step::Update(mut row) => {
-            secrets::provide_password(server, state, &mut row).await?;
-            write(server, state, row).await
-        }
+        Step::Update(row) => write(server, state, row).await,
         // An earlier step of the round has started it with a related volume.
         Step::Begin(row) if is_running(server, &row) => Ok(()),
         Step::Begin(row) => {
@@ -115,13 +128,11 @@ pub(super) async fn begin(
     force: bool,
     now: Timestamp,
 ) -> Result<(), ServerError> {
-    secrets::provide_password(server, state, &mut row).await?;
     if let Some(obstacle) = add_run(server, state, &mut row, verify, force, now) {
         return end(server, state, row, BackupOutcome::failed(obstacle)).await;
     }
     let mut started = vec![row];
     for mut other in related {
-        secrets::provide_password(server, state, &mut other).await?;
         if let Some(obstacle) = add_run(server, state, &mut other, false, false, now) {
             other.record(BackupOutcome::failed(obstacle), now);
         }
@@ -152,12 +163,11 @@ fn add_run(server: &Server, state: &State, row: &mut Backups, verify: bool, forc
 /// Why the row's run cannot start.
 fn obstacle(server: &Server, state: &State, row: &Backups) -> Option<String> {
     let volume = decision::volume_of(state, row)?;
-    let run = row.run.as_ref()?;
     match volume.status.problem() {
         _ if !decision::is_up(state, volume.node) => Some("the volume's node is down".to_owned()),
         _ if state.is_retired(volume.node) => Some("the volume's node is retired".to_owned()),
         Some(problem) => Some(problem.to_string()),
-        None => secrets::check(server, &volume.namespace, run).err(),
+        None => secrets::check_backup(server, &volume.namespace, row).err(),
     }
 }
 

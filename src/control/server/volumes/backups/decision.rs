@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{local, scopes};
+use super::{local, pause, scopes};
+use pannier_model::backup_policy::BackupPolicy;
 use pannier_model::backup_worker::Expectation;
 use pannier_model::node::NodeEventKind;
 use pannier_model::volume::{VolumeOperation, VolumeStatus};
@@ -62,11 +63,11 @@ impl Decision {
         match state.backup_block(volume, None).map(|block| row.guarded_policy(block, volume.create_time)) {
             Some(policy) if !row.is_scheduled || row.policy.as_ref() != Some(&policy) => {
                 let mut row = row.clone();
-                row.schedule(policy, now);
+                schedule(state, &mut row, policy, now);
                 Some(Step::Update(row))
             }
             None if row.is_scheduled => Some(Step::Update(Backups { is_scheduled: false, failure: None, ..row.clone() })),
-            _ if volume.operation.is_some() || volume.status == VolumeStatus::Pending || state.is_out_of_service(volume) => None,
+            _ if !is_available(state, volume) => None,
             _ => scopes::switched_early(state, row, volume).map(Step::Update).or_else(|| self.begin_if_due(state, row, now)),
         }
     }
@@ -111,6 +112,13 @@ impl Decision {
         }
         (due <= now).then(|| Step::Begin(row.clone()))
     }
+}
+
+/// Whether a scheduled backup of the volume may begin. One on a node that a recovery still awaits would only hold up the restore.
+pub(super) fn is_available(state: &State, volume: &Volume) -> bool {
+    let is_awaited = state.node(volume.node).is_some_and(|node| node.is_awaited());
+    let is_unmade = volume.status == VolumeStatus::Pending || volume.is_stopped_at_backups();
+    volume.operation.is_none() && !is_unmade && !is_awaited && !state.is_out_of_service(volume)
 }
 
 /// When the next backup is due. The pause after a failure does not apply if the node has returned since that attempt began.
@@ -161,8 +169,17 @@ pub(super) fn current_row(state: &State, subject: BackupSubject, now: Timestamp)
     let volume = state.volume(id)?;
     let Some(block) = state.backup_block(volume, None) else { return stored };
     let mut row = stored.unwrap_or_else(|| new_row(state, volume, now));
-    row.schedule(row.guarded_policy(block, volume.create_time), now);
+    let policy = row.guarded_policy(block, volume.create_time);
+    schedule(state, &mut row, policy, now);
     Some(row)
+}
+
+/// Lets the row follow a policy. A pause belongs to the target, so it also holds for the volumes that are newer than the recovery.
+pub(super) fn schedule(state: &State, row: &mut Backups, policy: Arc<BackupPolicy>, now: Timestamp) {
+    if !row.is_scheduled || row.target() != Some(&policy.target) {
+        row.is_paused = pause::is_paused(state, &policy.target);
+    }
+    row.schedule(policy, now);
 }
 
 pub(super) fn new_row(state: &State, volume: &Volume, now: Timestamp) -> Backups {
@@ -173,7 +190,7 @@ pub(super) fn new_row(state: &State, volume: &Volume, now: Timestamp) -> Backups
 /// The run of a backup by the row's policy.
 pub(super) fn backup_run(row: &Backups, node: Option<NodeId>, verify: bool, force: bool, now: Timestamp) -> Option<BackupRun> {
     let policy = row.policy.clone()?;
-    let expectation = match (force, row.snapshots.is_empty()) {
+    let expectation = match (force || row.starts_empty, row.snapshots.is_empty()) {
         (true, _) => Expectation::Anything,
         (false, true) => Expectation::Unused,
         (false, false) => Expectation::Existing,

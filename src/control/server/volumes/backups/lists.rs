@@ -75,7 +75,7 @@ fn has_same_repository(a: &Backups, b: &Backups) -> bool {
 }
 
 fn has_same_target(a: &Backups, b: &Backups) -> bool {
-    a.policy.as_ref().map(|policy| &policy.target) == b.policy.as_ref().map(|policy| &policy.target)
+    a.target() == b.target()
 }
 
 /// For the state of a lost cluster: reads each repository once. One that the leader cannot read keeps its list until its next run.

@@ -10,6 +10,7 @@ mod images;
 mod lists;
 mod local;
 mod node_choice;
+mod pause;
 mod recovered_images;
 mod requests;
 mod scopes;
@@ -26,7 +27,9 @@ use tracing::{info, warn};
 
 use crate::{Server, ServerError};
 use pannier_model::NodeId;
-use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupReport, BackupStep, BackupSubject, Backups, RunStatus};
+use pannier_model::volume_backup::{
+    BackupOrder, BackupOutcome, BackupReport, BackupRun, BackupStep, BackupSubject, Backups, RunStatus, SavedBackup,
+};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -34,6 +37,7 @@ pub(crate) use cluster::ClusterBackup;
 pub(crate) use controller::BackupScheduler;
 pub use images::{ImageParts, PartChunk, PartStream};
 pub(crate) use lists::{RecoveredLists, keep_backup_lists};
+pub(crate) use pause::{pause_backups, resume_backups};
 pub use recovered_images::return_recovered_images;
 pub(crate) use scopes::is_hidden_from;
 pub(crate) use unknown_volumes::BackupSearches;
@@ -65,15 +69,29 @@ pub(super) fn work(server: &Server, state: &State, node: NodeId) -> Vec<BackupOr
         let run = row.run.as_ref().filter(|run| run.node == Some(node) && run.progress.step != BackupStep::Switching)?;
         let volume = decision::volume_of(state, row)?;
         let into_image = run.is_restore() && volume.standby.is_some();
+        let newest_known = newest_known(state, run);
         if run.local.is_some() {
-            return Some(BackupOrder { volume: volume.id, run: run.clone(), secrets: Default::default(), into_image, predecessor: None });
+            let secrets = Default::default();
+            return Some(BackupOrder { volume: volume.id, run: run.clone(), secrets, into_image, predecessor: None, newest_known });
         }
         // They were there when the run began. Without them, the node reports what is missing.
         let secrets = secrets::of_run(server, state, &volume.namespace, run).unwrap_or_default();
         let predecessor = row.predecessor(run).map(|earlier| earlier.repository.clone());
-        Some(BackupOrder { volume: volume.id, run: run.clone(), secrets, into_image, predecessor })
+        Some(BackupOrder { volume: volume.id, run: run.clone(), secrets, into_image, predecessor, newest_known })
     };
     state.objects::<Backups>().filter_map(order).collect()
+}
+
+/// The newest backup that any volume lists in the repository from which `run` restores.
+fn newest_known(state: &State, run: &BackupRun) -> Option<SavedBackup> {
+    if !run.is_restore() {
+        return None;
+    }
+    if let Some(saved) = run.local {
+        return state.object::<Backups>(&BackupSubject::Volume(saved))?.local.as_ref()?.snapshots.last().cloned();
+    }
+    let has_repository = |row: &&Arc<Backups>| row.target() == Some(&run.policy.target) && *row.repository_of("") == run.repository;
+    state.objects::<Backups>().filter(has_repository).filter_map(|row| row.newest()).max_by_key(|newest| newest.time).cloned()
 }
 
 pub(super) async fn record(server: &Server, node: NodeId, report: BackupReport) -> Result<(), ServerError> {

@@ -8,7 +8,7 @@ use crate::autopilot::is_named_like_project_volume;
 use crate::{Server, ServerError, request_id};
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, CLUSTER_REPOSITORY};
 use pannier_model::volume::MKDIR_PLUGIN;
-use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups};
+use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups, PAUSED};
 use pannier_model::{NodeId, NodeStatus, Volume, VolumeId, local_snapshots};
 use pannier_state::backup_requests::{BackupsChanged, ChangeBackups, RestoreVolume};
 use pannier_state::{Rejection, State};
@@ -46,6 +46,15 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
         ChangeBackups::Save { subject, verify, force, confirms_retention } => {
             let mut row =
                 decision::current_row(&state, subject, at).filter(|row| row.policy.is_some()).ok_or_else(|| no_policy(subject))?;
+            let volume = decision::volume_of(&state, &row);
+            if force && volume.is_some_and(|volume| volume.is_stopped_at_backups()) {
+                check_idle(&row, volume.map(|volume| &**volume))?;
+                Box::pin(write(server, &state, Backups { starts_empty: true, ..row })).await?;
+                return Ok(BackupsChanged { subject, at });
+            }
+            if row.is_paused {
+                return Err(invalid(PAUSED));
+            }
             // A script may start the backups of related volumes one by one.
             let has_options = verify || force || confirms_retention;
             if !has_options && let Some(at) = together::shared_start(&state, &row) {
@@ -60,7 +69,7 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
             }
             if confirms_retention && let Some(block) = decision::volume_of(&state, &row).and_then(|volume| state.backup_block(volume, None))
             {
-                row.schedule(block, at);
+                decision::schedule(&state, &mut row, block, at);
             }
             let related = together::related_rows(&state, &row, at);
             Box::pin(controller::begin(server, &state, row, related, verify, force, at)).await?;
@@ -107,7 +116,7 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
             if !confirms_retention {
                 check_cluster_retention(&state, &policy, at)?;
             }
-            write(server, &state, schedule_cluster(server, row_of(BackupSubject::Cluster), policy, secrets, at)?).await?;
+            write(server, &state, schedule_cluster(server, &state, policy, secrets, at)?).await?;
             BackupSubject::Cluster
         }
     };
@@ -147,12 +156,13 @@ fn new_volume_id() -> VolumeId {
 /// The secrets that the request leaves out stay as they are.
 fn schedule_cluster(
     server: &Server,
-    row: Option<Backups>,
+    state: &State,
     policy: Arc<BackupPolicy>,
     mut given: BackupSecrets,
     now: Timestamp,
 ) -> Result<Backups, ServerError> {
     let tag = || format!("cluster:{:032x}", random_u128()).into();
+    let row = state.object::<Backups>(&BackupSubject::Cluster).map(|row| Backups::clone(row));
     let mut row = row.unwrap_or_else(|| Backups::new(BackupSubject::Cluster, CLUSTER_REPOSITORY.into(), tag(), now));
     let stored = secrets::of_cluster(server, &row).unwrap_or_default();
     if given.password.is_empty() {
@@ -170,7 +180,7 @@ fn schedule_cluster(
     row.sealed_secrets = secrets::seal(server, &given)?;
     // A run with the earlier settings ends.
     row.run = None;
-    row.schedule(policy, now);
+    decision::schedule(state, &mut row, policy, now);
     Ok(row)
 }
 

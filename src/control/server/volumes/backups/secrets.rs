@@ -1,15 +1,15 @@
-//! Finds the password and the credentials of a repository, and generates a missing password.
+//! Finds the password and the credentials of a repository.
 
 use super::decision::volume_of;
 use super::scopes;
 use crate::variables::root_keys::internal;
 use crate::{Server, ServerError};
+use pannier_model::NodeId;
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets};
 use pannier_model::backup_repository::PasswordScope;
-use pannier_model::variable::{Items, VariableKey, VariableRequest};
 use pannier_model::volume_backup::{BackupRun, Backups};
-use pannier_model::{NodeId, Text};
 use pannier_state::State;
+use pannier_util::shell::namespace_flag;
 
 const PURPOSE: &[u8] = b"pannier cluster backup";
 
@@ -66,41 +66,44 @@ pub(super) fn check(server: &Server, namespace: &str, run: &BackupRun) -> Result
     })?;
     let site_variable = scopes::key_variable(&state, policy, &PasswordScope::of_repository(&run.repository), run.node);
     let key_variable = site_variable.filter(|path| state.variable(namespace, path).is_some());
-    let (variable, missing) = match (secrets.password.is_empty(), secrets.lacks_credentials(&policy.target)) {
+    let (variable, items) = match (secrets.password.is_empty(), secrets.lacks_credentials(&policy.target)) {
         (false, false) => return Ok(()),
-        (false, true) => (key_variable.as_ref().unwrap_or(&policy.variable), "`access_key_id` and `secret_access_key`"),
-        (true, true) if key_variable.is_none() => (&policy.variable, "`password`, `access_key_id` and `secret_access_key`"),
-        (true, _) => (&policy.variable, "`password`"),
+        (false, true) => (key_variable.as_ref().unwrap_or(&policy.variable), "access_key_id=KEY secret_access_key=SECRET"),
+        (true, true) if key_variable.is_none() => (&policy.variable, "password=PASSWORD access_key_id=KEY secret_access_key=SECRET"),
+        (true, _) => (&policy.variable, "password=PASSWORD"),
     };
-    Err(format!("the variable {variable:?} in the namespace {namespace:?} needs {missing}: see `pannier var put`"))
+    let (missing, advice) = match secrets.password.is_empty() {
+        true => ("password", ". Keep the password outside of the cluster: no backup can be read without it"),
+        false => ("credentials", ""),
+    };
+    let flag = namespace_flag(namespace);
+    Err(format!("the variable {variable:?} has no {missing}: run `pannier var put{flag} -merge {variable} {items}`{advice}"))
 }
 
-/// Generates a password for a volume that has neither one nor backups, and notes in the row which kind it has.
-pub(super) async fn provide_password(server: &Server, state: &State, row: &mut Backups) -> Result<(), ServerError> {
-    let Some((volume, policy)) = volume_of(state, row).zip(row.policy.clone()) else { return Ok(()) };
-    // An earlier step of the round may have generated it. A variable that cannot be decrypted is reported by `check`.
-    let Ok(found) = shared(server, &server.store().load(), &volume.namespace, &policy) else { return Ok(()) };
-    row.has_generated_password = found.is_generated;
-    let key = VariableKey { namespace: volume.namespace.clone(), path: policy.generated_variable() };
-    let is_needed = found.secrets.password.is_empty() && row.is_scheduled && row.newest().is_none();
-    if is_needed && state.variable(&key.namespace, &key.path).is_none() {
-        let (namespace, path): (Text, Text) = (key.namespace.clone(), key.path.clone());
-        let items = Items::from([(BackupSecrets::PASSWORD.to_owned(), BackupSecrets::generate_password())]);
-        // Its own id keeps a repeated request from taking this write for its next one.
-        let written = server.change_variable(key, VariableRequest::Write { items, check_index: Some(0), lock: None });
-        crate::request_id::scope(pannier_util::random::random_u128(), written).await?;
-        row.has_generated_password = true;
-        tracing::warn!(%namespace, variable = %path, "generated a password for backups; keep a copy outside of the cluster");
+/// Says why the backup in the row's run cannot begin. It needs a password that a user has stored, because only the cluster may know a
+/// generated one. The volumes that had such a password before the upgrade keep it.
+pub(super) fn check_backup(server: &Server, namespace: &str, row: &Backups) -> Result<(), String> {
+    let Some(run) = &row.run else { return Ok(()) };
+    check(server, namespace, run)?;
+    let is_generated = shared(server, &server.store().load(), namespace, &run.policy).is_ok_and(|found| found.is_generated);
+    if !is_generated || may_use_generated_password(row) {
+        return Ok(());
     }
-    Ok(())
+    let (flag, variable, generated) = (namespace_flag(namespace), &run.policy.variable, run.policy.generated_variable());
+    Err(format!(
+        "the password was generated, so nobody may have it when the cluster is lost. Read it with `pannier var get{flag} {generated}`, \
+         keep it outside of the cluster, and store it with `pannier var put{flag} -merge {variable} password=PASSWORD`"
+    ))
 }
 
-/// The rows whose note about a generated password is no longer true.
-pub(super) fn outdated_rows<'a>(server: &'a Server, state: &'a State) -> impl Iterator<Item = Backups> + 'a {
-    state.objects::<Backups>().filter_map(move |row| {
-        let found = shared(server, state, &volume_of(state, row)?.namespace, row.policy.as_ref()?).ok()?;
-        (found.is_generated != row.has_generated_password).then(|| Backups::clone(row))
-    })
+fn may_use_generated_password(row: &Backups) -> bool {
+    row.has_generated_password || row.newest().is_some()
+}
+
+/// Whether the backups of a volume use a generated password. `None` if that cannot be told.
+pub(super) fn has_generated_password(server: &Server, state: &State, row: &Backups) -> Option<bool> {
+    let found = shared(server, state, &volume_of(state, row)?.namespace, row.policy.as_ref()?).ok()?;
+    Some(found.is_generated && may_use_generated_password(row))
 }
 
 pub(super) fn seal(server: &Server, secrets: &BackupSecrets) -> Result<Vec<u8>, ServerError> {

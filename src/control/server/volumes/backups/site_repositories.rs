@@ -1,5 +1,6 @@
 //! Finds the repository in which a volume has gone on, where the state does not know it.
 
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -8,7 +9,7 @@ use super::cluster::{Failure, run_worker};
 use super::{decision, secrets};
 use crate::{Server, ServerError};
 use pannier_model::Text;
-use pannier_model::backup_policy::{BackupPolicy, BackupSecrets};
+use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, BackupTarget};
 use pannier_model::backup_repository::{PasswordScope, named_repository};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerRequest, WorkerTask};
 use pannier_model::volume_backup::Backups;
@@ -27,6 +28,11 @@ pub(super) struct Newest {
     pub time: Timestamp,
     pub repository: Text,
 }
+
+/// A repository exists at this path, but its backups cannot be listed.
+#[derive(Debug, thiserror::Error)]
+#[error("the repository {0} cannot be opened with the password")]
+pub(super) struct Unopened(pub Text);
 
 /// The credentials for a repository, with the operator's password, from which those of its neighbours are derived.
 pub(super) fn secrets_for(
@@ -58,15 +64,24 @@ pub(super) async fn newest(access: &RepositoryAccess, others: &[Text]) -> Result
 }
 
 async fn newest_time(mut access: RepositoryAccess) -> Result<Option<Timestamp>, Failure> {
+    // Most new volumes have no repository, and need no worker for that answer.
+    if let BackupTarget::Directory(target) = &access.target {
+        let path = Path::new(&**target).join(&*access.repository);
+        if !blocking::run(move || path.try_exists()).await?? {
+            return Ok(None);
+        }
+    }
     access.secrets.password = PasswordScope::of_repository(&access.repository).password(&access.secrets.password);
     if access.secrets.password.is_empty() {
         // Any password shows whether there is a repository.
         access.secrets.password = BackupSecrets::generate_password();
     }
+    let repository = access.repository.clone();
     let request = WorkerRequest { access, task: WorkerTask::List };
     let outcome = timeout(LIST_TIMEOUT, run_worker(&request)).await??;
     match outcome.snapshots {
         Some(listed) => Ok(listed.last().map(|newest| newest.time)),
+        None if outcome.has_repository => Err(Box::new(Unopened(repository))),
         None => Err(outcome.error.unwrap_or_default().to_string().into()),
     }
 }

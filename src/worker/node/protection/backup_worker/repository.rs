@@ -31,6 +31,8 @@ pub(super) enum WorkError {
     Foreign,
     #[error("{0}. Other backups may be intact: choose one with -backup")]
     Unrestorable(BackupError),
+    #[error("the newest backup {problem}. The newest one that can be read is of {time}: choose it with -backup {id:.8}")]
+    NewestLost { problem: &'static str, time: String, id: String },
     #[error("the repository was damaged, and is repaired: {0}. Check its storage; the next backup clears this message")]
     Repaired(String),
 }
@@ -42,11 +44,13 @@ pub(super) fn execute(request: WorkerRequest, link: &Link) -> BackupOutcome {
         _ if access.secrets.password.is_empty() => Err(WorkError::NoPassword),
         WorkerTask::List => list(&access, &mut outcome).map(drop),
         WorkerTask::Save(task) => back_up(&access, &task, link, &mut outcome),
-        WorkerTask::Restore { snapshot, destination } => restore(&access, &snapshot, &destination, link, &mut outcome),
+        WorkerTask::Restore { snapshot, destination, newest_known } => {
+            restore(&access, &snapshot, newest_known.as_ref(), &destination, link, &mut outcome)
+        }
     };
     match &result {
         Err(WorkError::Repository(error)) if error.is_damage() => note_damage(&mut outcome),
-        Err(WorkError::Unrestorable(_) | WorkError::Repaired(_)) => note_damage(&mut outcome),
+        Err(WorkError::Unrestorable(_) | WorkError::NewestLost { .. } | WorkError::Repaired(_)) => note_damage(&mut outcome),
         _ => {}
     }
     outcome.error = result.err().map(|error| match error {
@@ -66,6 +70,7 @@ fn list(access: &RepositoryAccess, outcome: &mut BackupOutcome) -> Result<Reposi
     if matches!(opened, Err(BackupError::NoRepository(_))) {
         outcome.snapshots = Some(Vec::new());
     }
+    outcome.has_repository = opened.as_ref().err().is_none_or(|error| *error == BackupError::WrongPassword || error.is_damage());
     let repository = opened?;
     let listing = repository.list()?;
     match listing.damage {
@@ -87,15 +92,31 @@ fn back_up(access: &RepositoryAccess, task: &SaveTask, link: &Link, outcome: &mu
     }
 }
 
-fn restore(access: &RepositoryAccess, id: &str, destination: &Path, link: &Link, outcome: &mut BackupOutcome) -> Result<(), WorkError> {
+/// An empty `id` stands for the newest backup, and never for an earlier one.
+fn restore(
+    access: &RepositoryAccess,
+    id: &str,
+    newest_known: Option<&SavedBackup>,
+    destination: &Path,
+    link: &Link,
+    outcome: &mut BackupOutcome,
+) -> Result<(), WorkError> {
     let mut listed = BackupOutcome::default();
     let repository = list(access, &mut listed)?;
-    let newest = listed.snapshots.iter().flatten().last().ok_or(WorkError::Empty)?;
+    let backups = listed.snapshots.as_deref().unwrap_or_default();
+    let newest = backups.last().ok_or(WorkError::Empty)?;
+    let lost = |problem| WorkError::NewestLost { problem, time: newest.time.rfc3339(), id: newest.id.to_string() };
+    if id.is_empty() && newest_known.is_some_and(|known| !backups.iter().any(|backup| backup.id == known.id) && known.time > newest.time) {
+        return Err(lost("is missing or damaged"));
+    }
+    if id.is_empty() && listed.verification.as_ref().is_some_and(|found| found.is_damaged) {
+        return Err(lost("may be the one that is damaged"));
+    }
     link.step(BackupStep::Restoring);
     let restored = repository.restore(if id.is_empty() { &newest.id } else { id }, destination, &link.progress);
     let restored = restored.map_err(|error| if error.is_damage() { WorkError::Unrestorable(error) } else { error.into() })?;
     // Only a restore that succeeds makes the repository the volume's own.
-    *outcome = BackupOutcome { snapshot: Some(saved(&restored)), ..listed };
+    *outcome = BackupOutcome { snapshot: Some(saved(&restored)), has_repository: false, ..listed };
     Ok(())
 }
 

@@ -318,7 +318,7 @@ impl Run {
             Some(outcome) => outcome,
             None => {
                 let destination = blocking::run(move || store.stage_restore(id, copy)).await??;
-                self.read(WorkerTask::Restore { snapshot, destination }, progress).await
+                self.read(self.restore_task(snapshot, destination), progress).await
             }
         };
         let (store, is_complete) = (self.context.store.clone(), outcome.error.is_none());
@@ -345,8 +345,12 @@ impl Run {
         let image = store.image(id);
         let staged = on_disk(move || store.stage_restore_in_image(id, copy, bytes)).await;
         let destination = staged.inspect_err(|error| tracing::warn!(volume = %id, %error, "cannot restore into the image")).ok()?;
-        let outcome = self.read(WorkerTask::Restore { snapshot, destination: destination.clone() }, progress).await;
+        let outcome = self.read(self.restore_task(snapshot, destination.clone()), progress).await;
         blocking::run(move || image.has_subvolume(&destination)).await.ok()?.then_some(outcome)
+    }
+
+    fn restore_task(&self, snapshot: Text, destination: PathBuf) -> WorkerTask {
+        WorkerTask::Restore { snapshot, destination, newest_known: self.order.newest_known.clone() }
     }
 
     async fn delete_snapshots(&self) -> Result<BackupOutcome, Failure> {
