@@ -48,6 +48,13 @@ pub fn job_from_value(value: Json) -> Result<Parsed, Vec<Diagnostic>> {
     from_value(value, &SourceText::nowhere("job.json"))
 }
 
+/// A job as a server has returned it. It is not validated, because an earlier release may have stored it.
+pub fn stored_job(value: &Json) -> Option<Job> {
+    let (mut api, _) = unknown::read(value).ok()?;
+    defaults::canonicalize(&mut api);
+    Some(into_model::job(api, &mut Vec::new()))
+}
+
 /// `place` has the text that `value` was read from, if there is one.
 fn from_value(value: Json, place: &SourceText) -> Result<Parsed, Vec<Diagnostic>> {
     let (mut value, outer) = unwrapped(value);

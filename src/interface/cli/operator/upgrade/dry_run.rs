@@ -5,6 +5,7 @@
 use std::io;
 
 use super::Program;
+use super::features::Survey;
 use super::members::Member;
 use super::report::Report;
 use super::steps::{self, Step};
@@ -24,10 +25,13 @@ pub async fn print_steps(client: &Client, members: &[Member], program: &Program,
 async fn steps_of_cluster(client: &Client, members: &[Member]) -> Vec<Step> {
     let Some(oldest) = members.iter().filter_map(|member| member.release).min() else { return Vec::new() };
     let mut steps = steps::since(oldest);
+    let mut survey = Survey::new(client);
     for feature in steps::features(&steps) {
-        match feature.is_used(client).await {
-            Ok(true) => {}
-            Ok(false) => steps.retain(|step| step.feature != Some(feature)),
+        match survey.users_of(feature).await {
+            Ok(Some(names)) => {
+                steps.iter_mut().filter(|step| step.feature == Some(feature)).for_each(|step| step.affected.clone_from(&names));
+            }
+            Ok(None) => steps.retain(|step| step.feature != Some(feature)),
             Err(error) => note(&format!("Some steps may not apply, because the servers do not tell what the cluster uses: {error}")),
         }
     }
@@ -42,6 +46,7 @@ fn is_running_program(program: &Program) -> bool {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use super::super::affected::JobTrait;
     use super::super::features::Feature;
     use super::super::members;
     use super::super::steps::Release;
@@ -88,6 +93,34 @@ mod tests {
         .await;
         assert_eq!(oldest_release(&steps), Some(Release(16)));
         assert_eq!(steps::features(&steps), BTreeSet::from([Feature::Site, Feature::Standby]));
+    }
+
+    #[tokio::test]
+    async fn a_step_names_what_it_concerns() {
+        let steps = steps_with(|path| {
+            let body = match path {
+                "/v1/jobs" => {
+                    r#"[{"ID": "web", "Namespace": "shop"}, {"ID": "db", "Namespace": "shop"}, {"ID": "web/1", "ParentID": "web"}]"#
+                }
+                "/v1/job/web" => {
+                    r#"{"ID": "web", "Namespace": "shop", "TaskGroups": [{"Name": "g", "Tasks": [
+                        {"Name": "t", "Driver": "exec", "Artifacts": [{"GetterSource": "s3://acme/web"}]}]}]}"#
+                }
+                "/v1/job/db" => r#"{"ID": "db", "Namespace": "shop", "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t"}]}]}"#,
+                "/v1/volumes/backups" => r#"[{"Namespace": "shop", "Name": "db", "GeneratedPasswordVariable": "backup/generated"}, {}]"#,
+                "/v1/acl/auth-methods" => r#"[{"Name": "ci"}, {"Name": "sso"}]"#,
+                "/v1/acl/auth-method/ci" => r#"{"Config": {"OIDCDiscoveryURL": "https://gitlab.com"}}"#,
+                "/v1/acl/auth-method/sso" => r#"{"Config": {"OIDCDiscoveryURL": "https://sso.example.org"}}"#,
+                _ => return empty_cluster(path),
+            };
+            (200, vec![body])
+        })
+        .await;
+        let affected = |feature| steps.iter().find(|step| step.feature == Some(feature)).map(|step| step.affected.join(" "));
+        assert_eq!(affected(Feature::OfJobs(JobTrait::Artifacts)).as_deref(), Some("shop/web"));
+        assert_eq!(affected(Feature::OfJobs(JobTrait::ReadOnlyVolume)), None);
+        assert_eq!(affected(Feature::GeneratedPassword).as_deref(), Some("shop/db"));
+        assert_eq!(affected(Feature::PublicIssuer).as_deref(), Some("ci"));
     }
 
     #[tokio::test]

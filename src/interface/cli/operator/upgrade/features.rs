@@ -3,7 +3,9 @@
 
 use futures_util::future::try_join_all;
 
+use super::affected::{self, JobTrait};
 use pannier_client::{Client, ClientError, VolumeQuery};
+use pannier_model::Job;
 use pannier_model::fleet::SITE_KEY;
 use pannier_model::project::PROJECT_KEY;
 
@@ -13,6 +15,16 @@ pub enum Feature {
     GitSource,
     Site,
     Standby,
+    GeneratedPassword,
+    PublicIssuer,
+    OfJobs(JobTrait),
+}
+
+/// A cluster that is to be upgraded.
+pub struct Survey {
+    client: Client,
+    /// They are read when the first step needs them.
+    jobs: Option<Vec<Job>>,
 }
 
 impl Feature {
@@ -23,20 +35,46 @@ impl Feature {
             "Git" => Some(Self::GitSource),
             "Sites" => Some(Self::Site),
             "Standby" => Some(Self::Standby),
+            "Generated passwords" => Some(Self::GeneratedPassword),
+            "Public issuers" => Some(Self::PublicIssuer),
+            "Artifacts" => Some(Self::OfJobs(JobTrait::Artifacts)),
+            "Read-only volumes" => Some(Self::OfJobs(JobTrait::ReadOnlyVolume)),
             _ => None,
         }
     }
+}
 
-    /// Looks at all namespaces.
-    pub async fn is_used(self, client: &Client) -> Result<bool, ClientError> {
-        let client = client.in_namespace("*");
-        match self {
-            Self::Compose => has_project(&client).await,
-            Self::GitSource => has_source(&client).await,
-            Self::Site => has_site(&client).await,
-            Self::Standby => Ok(client.list_volumes(&VolumeQuery::default()).await?.iter().any(|volume| volume.standby.is_some())),
-        }
+impl Survey {
+    /// It looks at all namespaces.
+    pub fn new(client: &Client) -> Self {
+        Self { client: client.in_namespace("*"), jobs: None }
     }
+
+    /// `None` if the cluster does not use the feature. Otherwise the names of its users; a feature of the whole cluster has none.
+    pub async fn users_of(&mut self, feature: Feature) -> Result<Option<Vec<String>>, ClientError> {
+        let client = &self.client;
+        let names = match feature {
+            Feature::Compose => return Ok(has_project(client).await?.then(Vec::new)),
+            Feature::GitSource => return Ok(has_source(client).await?.then(Vec::new)),
+            Feature::Site => return Ok(has_site(client).await?.then(Vec::new)),
+            Feature::Standby => return Ok(has_standby(client).await?.then(Vec::new)),
+            Feature::GeneratedPassword => affected::volumes_with_generated_passwords(client).await?,
+            Feature::PublicIssuer => affected::methods_with_public_issuers(client).await?,
+            Feature::OfJobs(job_trait) => job_trait.names(self.jobs().await?),
+        };
+        Ok((!names.is_empty()).then_some(names))
+    }
+
+    async fn jobs(&mut self) -> Result<&[Job], ClientError> {
+        if self.jobs.is_none() {
+            self.jobs = Some(affected::jobs(&self.client).await?);
+        }
+        Ok(self.jobs.as_deref().unwrap_or_default())
+    }
+}
+
+async fn has_standby(client: &Client) -> Result<bool, ClientError> {
+    Ok(client.list_volumes(&VolumeQuery::default()).await?.iter().any(|volume| volume.standby.is_some()))
 }
 
 async fn has_project(client: &Client) -> Result<bool, ClientError> {

@@ -4,6 +4,7 @@
 //! interrupted at any time: each member runs the old or the new program, and the next call continues with the remaining ones. Nodes
 //! that are absent or wait for their stage are left to the leader ([`pending`]). So are those behind a thin link ([`follow`]).
 
+mod affected;
 mod dry_run;
 mod features;
 mod follow;

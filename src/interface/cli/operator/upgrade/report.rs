@@ -8,6 +8,7 @@ use serde_json::json;
 use super::members::{Member, MemberStatus};
 use super::steps::Step;
 use crate::output::print;
+use crate::style::printable;
 
 pub struct Report {
     pub json: bool,
@@ -45,7 +46,8 @@ impl Report {
         let mut phase = None;
         for step in steps {
             if self.json {
-                let line = json!({ "State": "step", "From": step.release.to_string(), "When": step.phase, "Detail": step.text });
+                let from = step.release.to_string();
+                let line = json!({ "State": "step", "From": from, "When": step.phase, "Detail": step.text, "Affected": step.affected });
                 print(&line.to_string())?;
                 continue;
             }
@@ -54,6 +56,9 @@ impl Report {
                 phase = Some(step.phase);
             }
             print(&format!("  - {}", step.text))?;
+            if !step.affected.is_empty() {
+                print(&format!("    This concerns: {}", printable(&step.affected.join(", "))))?;
+            }
         }
         Ok(())
     }

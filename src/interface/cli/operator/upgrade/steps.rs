@@ -58,13 +58,15 @@ pub struct Step {
     pub feature: Option<Feature>,
     /// Plain text in one line.
     pub text: String,
+    /// The jobs or other objects of the cluster that it concerns, if they are known.
+    pub affected: Vec<String>,
 }
 
 impl Step {
     fn new(release: Release, phase: Phase, item: &str) -> Self {
         let labelled = item.strip_prefix("**").and_then(|rest| rest.split_once(":** "));
         let feature = labelled.and_then(|(label, _)| Feature::of_label(label));
-        Self { release, phase, feature, text: plain_text(item) }
+        Self { release, phase, feature, text: plain_text(item), affected: Vec::new() }
     }
 }
 

@@ -1,0 +1,70 @@
+//! Names the jobs, volumes and auth methods that a step of an upgrade concerns.
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use pannier_client::{Client, ClientError};
+use pannier_model::Job;
+use pannier_model::public_issuer::PublicIssuer;
+
+/// How many jobs are read at once.
+const PARALLEL_READS: usize = 16;
+
+/// What a job has that a release treats differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobTrait {
+    Artifacts,
+    ReadOnlyVolume,
+}
+
+impl JobTrait {
+    /// The jobs that have it, as `NAMESPACE/ID`.
+    pub fn names(self, jobs: &[Job]) -> Vec<String> {
+        jobs.iter().filter(|job| self.is_in(job)).map(|job| format!("{}/{}", job.key.namespace, job.key.id)).collect()
+    }
+
+    fn is_in(self, job: &Job) -> bool {
+        let mut tasks = job.groups.iter().flat_map(|group| group.tasks.iter().map(move |task| (group, task)));
+        match self {
+            Self::Artifacts => tasks.any(|(_, task)| !task.artifacts.is_empty()),
+            Self::ReadOnlyVolume => tasks.any(|(group, task)| {
+                let mut mounts = task.volume_mounts.iter();
+                let is_read_only =
+                    mounts.any(|mount| mount.read_only || group.volumes.get(&mount.volume).is_some_and(|volume| volume.read_only));
+                is_read_only && matches!(&*task.driver, "exec" | "java")
+            }),
+        }
+    }
+}
+
+/// The jobs of all namespaces. The runs of a periodic or parameterized job are like their parent, and are left out.
+pub async fn jobs(client: &Client) -> Result<Vec<Job>, ClientError> {
+    let listed = client.in_namespace("*").list_jobs("").await?;
+    let reads = listed.into_iter().filter(|job| job.parent_id.is_empty()).map(|job| async move {
+        match client.in_namespace(&job.namespace).job(&job.id).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => found.map(|document| pannier_jobspec::json::stored_job(document.json())),
+        }
+    });
+    let found: Vec<Option<Job>> = stream::iter(reads).buffered(PARALLEL_READS).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+pub async fn volumes_with_generated_passwords(client: &Client) -> Result<Vec<String>, ClientError> {
+    let mut all = client.list_backups("").await?;
+    all.retain(|status| !status.generated_password_variable.is_empty());
+    Ok(all.iter().map(|status| format!("{}/{}", status.namespace, status.title())).collect())
+}
+
+/// The auth methods that accept the tokens of a public issuer, or of any issuer.
+pub async fn methods_with_public_issuers(client: &Client) -> Result<Vec<String>, ClientError> {
+    let mut names = Vec::new();
+    for listed in client.auth_methods().await? {
+        let config = client.auth_method(&listed.name).await?.config.unwrap_or_default();
+        let mut issuers = config.bound_issuer;
+        issuers.extend(Some(config.oidc_discovery_url).filter(|url| !url.is_empty()));
+        if issuers.is_empty() || issuers.iter().any(|issuer| PublicIssuer::named(issuer).is_some()) {
+            names.push(listed.name);
+        }
+    }
+    Ok(names)
+}
