@@ -32,6 +32,7 @@
 //! - [`agent`]: how all of it is put together in one process.
 //!
 //! `tests/layering.rs` checks the order of the layers. This crate exports their crates for the program, tests and benchmarks.
+//! It is no library for others: programs use the HTTP API.
 
 pub use pannier_agent as agent;
 pub use pannier_api as api;
@@ -57,8 +58,8 @@ pub use pannier_scheduler as scheduler;
 pub use pannier_server as server;
 pub use pannier_state as state;
 pub use pannier_tls as tls;
+pub use pannier_util as util;
 pub use pannier_web as web;
 
 #[cfg(not(test))]
 pub mod allocator;
-pub mod util;

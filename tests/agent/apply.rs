@@ -242,5 +242,5 @@ fn a_compose_project_is_one_release_that_removes_schedules_and_guards_volumes() 
 
     directory.write("shop/compose.yaml", &project("new"));
     assert_has(&directory.apply("-detach", 1).1, &["would get the volume shop_new", "add -switch-volumes"]);
-    directory.apply("-detach -start-empty", 0);
+    directory.apply("-detach -switch-volumes", 0);
 }

@@ -201,7 +201,7 @@ fn another_volume_under_a_service_needs_a_flag() {
     let as_job = project.agent.cli(&["job", "run", &project.path("compose.yaml").display().to_string()]);
     assert!(String::from_utf8_lossy(&as_job.stderr).contains("--switch-volumes"), "{as_job:?}");
     assert_eq!(files(), "/data/orders\n");
-    project.ok(&["up", "-d", "--start-empty"]);
+    project.ok(&["up", "-d", "--switch-volumes"]);
     assert_eq!(files(), "/data/order*\n");
 }
 

@@ -44,7 +44,6 @@ mod doctor;
 mod downloads;
 mod edge_device;
 mod examples;
-mod exports;
 mod faults;
 mod finished_runs;
 mod first_job;

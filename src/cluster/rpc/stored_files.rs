@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,12 +12,6 @@ use pannier_transfer::{Content, Original, Reply, Request, Storage, answer_as_sto
 
 /// The size of the pieces that members of 0.17 send and expect.
 pub const PLAIN_PIECE_BYTES: u64 = 512 << 10;
-
-#[deprecated = "use `PLAIN_PIECE_BYTES`"]
-pub const PIECE_BYTES: u64 = PLAIN_PIECE_BYTES;
-
-#[deprecated = "a transfer now adapts its time limit to the speed of the link"]
-pub const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks for a piece of an input file of an allocation on the calling node.
 #[derive(Serialize, Deserialize)]

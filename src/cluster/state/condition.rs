@@ -63,7 +63,6 @@ pub struct Example {
 }
 
 /// The condition of a job, and what it does not say about single nodes.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ConditionDetails {
     pub condition: JobCondition,
@@ -85,7 +84,6 @@ impl State {
         self.condition_details(job, now).condition
     }
 
-    #[doc(hidden)]
     pub fn condition_details(&self, job: &Job, now: Timestamp) -> ConditionDetails {
         let mut nodes: BTreeMap<(ProblemKind, Text, String), BTreeSet<NodeId>> = BTreeMap::new();
         let mut condition = JobCondition {

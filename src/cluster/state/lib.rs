@@ -18,7 +18,6 @@ pub mod command;
 mod compaction;
 pub mod condition;
 mod deployment_index;
-mod deprecated;
 pub mod explanation;
 mod failed_allocations;
 pub mod image_holders;

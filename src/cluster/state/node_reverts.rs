@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use pannier_model::fleet::StageState;
-use pannier_model::node_revert::{NodeHistory, NodeRevert, describe_reverts_with};
+use pannier_model::node_revert::{NodeHistory, NodeRevert, describe_reverts};
 use pannier_model::{AllocId, Job, JobType, NodeId, NodeStatus};
 
 impl State {
@@ -36,7 +36,7 @@ impl State {
     }
 
     pub fn describe_reverted_nodes(&self, job: &Job) -> Option<String> {
-        describe_reverts_with(&self.reverted_nodes(job), |id| self.node(id).cloned(), |revert| self.revert_detail(revert))
+        describe_reverts(&self.reverted_nodes(job), |id| self.node(id).cloned(), |revert| self.revert_detail(revert))
     }
 
     /// For a Compose project, it speaks of releases.

@@ -64,11 +64,6 @@ impl RunSearch {
         self.next.as_ref().is_some_and(|next| next <= position)
     }
 
-    #[deprecated = "use `ends_before_key`"]
-    pub fn ends_before(&self, position: &RunCursor) -> bool {
-        self.ends_before_key(&self.query.order.key(position.clone()))
-    }
-
     /// Considers the record of a run whose job is gone or has begun another run.
     pub fn offer(&mut self, record: &RunRecord) {
         if record.start_index >= self.first_index {

@@ -14,7 +14,7 @@ use crate::reconcile::{Context, GroupChanges, Instance, PredecessorAction, StopO
 use crate::tied::is_tied;
 use crate::versions::{Versions, has_been_stable};
 use crate::view::StateView;
-use pannier_model::node_revert::{NodeHistory, NodeRevert, describe_reverts_with};
+use pannier_model::node_revert::{NodeHistory, NodeRevert, describe_reverts};
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentStatus, Job, JobType, NodeId, StopReason, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
 
@@ -117,7 +117,7 @@ pub fn is_placeable(view: &dyn StateView, node: NodeId) -> bool {
 pub fn with_nodes(view: &dyn StateView, job: &Job, reverts: &NodeReverts, description: &str) -> Text {
     let mut own = reverts.clone();
     own.retain(|_, revert| revert.failed.version == job.version);
-    match describe_reverts_with(&own, |id| view.node(id), |revert| view.revert_detail(revert)) {
+    match describe_reverts(&own, |id| view.node(id), |revert| view.revert_detail(revert)) {
         Some(nodes) => format!("{description} - {nodes}").into(),
         None => description.into(),
     }

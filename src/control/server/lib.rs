@@ -16,7 +16,6 @@ mod cluster_services;
 pub mod controller;
 mod deletion_clock;
 mod deployments;
-mod deprecated;
 mod downloads;
 mod drains;
 mod evaluate;

@@ -32,14 +32,12 @@ pub(super) struct ServerDisks {
 
 impl Server {
     /// Makes this server report the disk of `directory`. An agent with a node does not call it, because the node reports the disk.
-    #[doc(hidden)]
     pub fn report_disk_of(&self, directory: PathBuf) {
         // There is one agent, which does it once.
         let _ = self.disks.directory.set(directory);
     }
 
     /// The disks of the servers that have answered this leader, by their names. The totals are 0 for a server that reports no disk.
-    #[doc(hidden)]
     pub fn server_usage(&self) -> BTreeMap<Text, NodeUsage> {
         let members = self.raft().members();
         let answers = lock(&self.disks.answers);

@@ -24,7 +24,6 @@ mod output;
 pub mod paths;
 mod responses;
 mod run;
-#[doc(hidden)]
 pub mod site_env;
 mod syntax;
 mod value;

@@ -43,7 +43,6 @@ pub fn missing_site_item(namespace: &str, path: &str, item: &str) -> Option<Stri
 }
 
 /// The error for items that the variable of a site lacks.
-#[doc(hidden)]
 pub fn missing_site_items(namespace: &str, path: &str, items: &[&str]) -> String {
     let names = items.join(", ");
     let values: Vec<String> = items.iter().map(|item| format!("{item}=VALUE")).collect();

@@ -21,7 +21,6 @@ mod certificates;
 mod context;
 mod denial;
 mod deployments;
-mod deprecated;
 mod error;
 mod evaluations;
 pub mod events;

@@ -89,7 +89,7 @@ pub async fn pull(client: &Client, node: Option<&str>, image: &str, max_age: Opt
         match reader.list_variables(prefix.into()).await {
             Ok(listed) => stored.extend(listed.value.into_iter().map(|row| (row.path, row.modify_index))),
             // A node can be asked to pull without any server.
-            Err(error) if error.is_transient() => return client.pull_image_with(node, &without_login()).await,
+            Err(error) if error.is_transient() => return client.pull_image(node, &without_login()).await,
             // The token may still read single logins.
             Err(_) => {}
         }
@@ -104,14 +104,14 @@ pub async fn pull(client: &Client, node: Option<&str>, image: &str, max_age: Opt
         let (Some(username), Some(password)) = (items.remove(USERNAME), items.remove(PASSWORD)) else { continue };
         let namespace = if is_of_cluster { String::new() } else { variable.namespace };
         let request = ImagePullRequest { username, password, namespace, ..without_login() };
-        match client.pull_image_with(node, &request).await {
+        match client.pull_image(node, &request).await {
             Err(refusal @ ClientError::Status { code: 400, .. }) => first_refusal = first_refusal.or(Some(refusal)),
             result => return result,
         }
     }
     match first_refusal {
         Some(refusal) => Err(refusal),
-        None => client.pull_image_with(node, &without_login()).await,
+        None => client.pull_image(node, &without_login()).await,
     }
 }
 

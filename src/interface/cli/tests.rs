@@ -47,14 +47,9 @@ fn no_help_names_a_version_of_pannier() {
 
 #[test]
 fn help_shows_one_of_two_flags_for_the_same_thing_and_both_work() {
-    for (line, shown, hidden) in [
-        ("agent", "--join=a", "--retry-join=a"),
-        ("server members", "--verbose", "--detailed"),
-        ("compose up", "--switch-volumes", "--start-empty"),
-        ("compose ls", "--json", "--format=json"),
-        ("apply deploy", "--switch-volumes", "--start-empty"),
-        ("source sync shop", "--switch-volumes", "--start-empty"),
-    ] {
+    for (line, shown, hidden) in
+        [("agent", "--join=a", "--retry-join=a"), ("server members", "--verbose", "--detailed"), ("compose ls", "--json", "--format=json")]
+    {
         let help = parse(&format!("pannier {line} --help")).err().unwrap().to_string();
         for (flag, is_shown) in [(shown, true), (hidden, false)] {
             assert!(parse(&format!("pannier {line} {flag}")).is_ok(), "{line} {flag}");

@@ -21,11 +21,7 @@ impl Client {
         self.fetch_list(about(node, ApiRequest::get(&["client", "images"]))).await
     }
 
-    pub async fn pull_image(&self, node: Option<&str>, image: &str) -> Result<NodeImage, ClientError> {
-        self.pull_image_with(node, &ImagePullRequest { image: image.to_owned(), ..ImagePullRequest::default() }).await
-    }
-
-    pub async fn pull_image_with(&self, node: Option<&str>, request: &ImagePullRequest) -> Result<NodeImage, ClientError> {
+    pub async fn pull_image(&self, node: Option<&str>, request: &ImagePullRequest) -> Result<NodeImage, ClientError> {
         self.put(about(node, ApiRequest::new(Method::PUT, &["client", "images", "pull"])), request).await
     }
 

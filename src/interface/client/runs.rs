@@ -9,7 +9,7 @@ use hyper::{HeaderMap, Method, header};
 
 use super::{ApiRequest, ByteStream, Client, ClientError, JsonStream, NEXT_TOKEN_HEADER};
 use pannier_util::go_duration;
-use pannier_wire::types::run::{Batch, BatchRequest, BatchRetryRequest, BatchRetryResponse, Run, RunRequest, StoredInput};
+use pannier_wire::types::run::{Batch, BatchRequest, BatchRetryRequest, BatchRetryResponse, Run, StoredInput};
 
 /// The servers wait no longer in one request.
 const MAX_WAIT: Duration = Duration::from_secs(300);
@@ -52,10 +52,6 @@ pub enum ResultOrder {
 }
 
 impl Client {
-    pub async fn start_run(&self, request: &RunRequest, wait: Duration) -> Result<Run, ClientError> {
-        self.put(with_wait(ApiRequest::new(Method::POST, &["runs"]), wait), request).await
-    }
-
     /// With its output, if it has ended.
     pub async fn run(&self, id: &str, wait: Duration) -> Result<Run, ClientError> {
         self.fetch(with_wait(ApiRequest::get(&["run", id]), wait)).await
@@ -78,11 +74,6 @@ impl Client {
         let body = self.collect(response).await?;
         let runs = serde_json::from_slice(&body).map_err(|source| ClientError::Decode { path, source })?;
         Ok(RunList { runs, next_token, warning })
-    }
-
-    /// It has no effect on a run that has ended.
-    pub async fn cancel_run(&self, id: &str) -> Result<Run, ClientError> {
-        self.fetch(ApiRequest::new(Method::PUT, &["run", id, "cancel"])).await
     }
 
     /// The result directory as a tar archive. `allocation` may be empty unless the run has several.

@@ -6,7 +6,6 @@ mod bases;
 pub mod btrfs;
 pub mod copy;
 mod deleted_files;
-mod deprecated;
 pub mod disk;
 mod error;
 pub mod identity;

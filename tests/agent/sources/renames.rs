@@ -51,7 +51,7 @@ fn a_source_stops_at_a_rename_until_the_data_is_kept_or_given_up() {
     assert_failure(&sync_with(&agent, "site", "?force=true"), "plan", "source sync -switch-volumes site");
     assert_eq!((&agent.get("/v1/job/shop")["Version"], release(&agent, "store").as_str()), (&json!(0), ""));
     apply(&agent, &[("a.nomad", &renamed)], "-dry-run -source site -markdown", 255, "- The source site prunes the job \"shop\" (a.nomad)");
-    apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source site -start-empty", 1, "1 to prune");
+    apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source site -switch-volumes", 1, "1 to prune");
     apply(&agent, &[("a.nomad", &renamed)], "-dry-run", 1, "0 to update, 0 unchanged");
     apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source other", 255, "no source \"other\"");
 
@@ -59,7 +59,7 @@ fn a_source_stops_at_a_rename_until_the_data_is_kept_or_given_up() {
     assert_eq!(states(&commit(&kept)), "store synced");
     agent.wait_count("store", "running", 1);
     assert_failure(&commit(&renamed), "plan", "creates the empty volume new");
-    agent.cli_ok(&["source", "sync", "-start-empty", "site"]);
+    agent.cli_ok(&["source", "sync", "-switch-volumes", "site"]);
     assert_eq!(states(&sync(&agent, "site")), "store synced");
     wait_for_volume(&agent, "new");
     let back = commit(&kept);
@@ -77,12 +77,12 @@ fn a_rename_that_leaves_a_sticky_disk_needs_a_confirmation() {
 
     let other_group = sticky("shop").replace("\"g\"", "\"h\"");
     apply(&agent, &[("a.nomad", &other_group)], "", 1, "add -switch-volumes");
-    apply(&agent, &[("a.nomad", &other_group)], "-dry-run -start-empty", 1, "sticky disk of the group g");
+    apply(&agent, &[("a.nomad", &other_group)], "-dry-run -switch-volumes", 1, "sticky disk of the group g");
 
     repository.commit("Rename", &[("a.nomad", &sticky("store"))]);
     assert_failure(&sync(&agent, "site"), "plan", "sticky disk of the job \"shop\"");
     assert_eq!(release(&agent, "store"), "");
-    agent.cli_ok(&["source", "sync", "-start-empty", "site"]);
+    agent.cli_ok(&["source", "sync", "-switch-volumes", "site"]);
     agent.wait_count("store", "running", 1);
 }
 

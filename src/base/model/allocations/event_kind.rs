@@ -111,8 +111,3 @@ pub fn ends_write_blocked<'a>(mut kinds: impl DoubleEndedIterator<Item = &'a str
 pub fn is_preparation(kind: &str) -> bool {
     matches!(kind, RECEIVED | TASK_SETUP | RESTARTING)
 }
-
-#[deprecated = "use `TaskEvent::reports_lost_data`, which decides by the cause of the event"]
-pub fn reports_lost_data(message: &str) -> bool {
-    [IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_DIVERGED_MESSAGE, DISK_LOST_MESSAGE].iter().any(|start| message.starts_with(start))
-}

@@ -143,11 +143,6 @@ impl Task {
         self.is_machine() && self.config.get("disk").is_some()
     }
 
-    /// See [`Self::disk_mount`].
-    pub fn boot_disk_mount(&self) -> Option<(&VolumeMount, PathBuf)> {
-        self.disk_mount(self.boot_disk()?)
-    }
-
     /// The mount that has a disk, and the disk's path in its volume. References are compared as text.
     pub fn disk_mount(&self, path: &str) -> Option<(&VolumeMount, PathBuf)> {
         let root = Path::new("/");
@@ -161,11 +156,6 @@ impl Task {
             }
         }
         containing.into_iter().min_by_key(|(_, rest)| rest.components().count())
-    }
-
-    /// See [`Self::shares_disk`].
-    pub fn shares_boot_disk(&self, group: &TaskGroup, job_type: JobType) -> bool {
-        self.boot_disk().is_some_and(|path| self.shares_disk(path, group, job_type))
     }
 
     /// Whether several instances of the task's group would need the same disk at once.

@@ -206,12 +206,6 @@ impl RunQuery {
         self.may_match_on_any_page(range) && self.has_reached(&range.bounds(self.order, segment).1)
     }
 
-    #[deprecated = "use `may_match_in`, which skips earlier pages in every order"]
-    pub fn may_match(&self, range: &RunRange) -> bool {
-        let is_on_earlier_page = self.order == RunOrder::ById && !self.has_reached(&RunSortKey::ById(range.last.clone()));
-        self.may_match_on_any_page(range) && !is_on_earlier_page
-    }
-
     fn may_match_on_any_page(&self, range: &RunRange) -> bool {
         range.namespace == self.namespace
             && range.may_have_prefix(&self.prefix)

@@ -79,16 +79,6 @@ impl Job {
     }
 }
 
-impl TaskGroup {
-    /// Whether it may change data that the `old` group has used.
-    #[deprecated = "`sparing::spared_groups` also knows which data is shared"]
-    pub fn writes_data_of(&self, old: &TaskGroup) -> bool {
-        let is_old = |source: &Text| old.volumes.values().any(|request| request.source == *source);
-        self.volumes.values().any(|request| request.writes() && is_old(&request.source))
-            || self.tasks.iter().any(|task| task.node_mounts().iter().any(|(_, writes)| *writes))
-    }
-}
-
 impl Allocation {
     /// Whether it was stopped because its node has gone back.
     pub fn is_reverted(&self) -> bool {
@@ -240,13 +230,8 @@ impl NodeRevert {
     }
 }
 
-#[deprecated = "use `describe_reverts_with`, which can name the releases of a project"]
-pub fn describe_reverts(reverts: &BTreeMap<NodeId, NodeRevert>, node: impl Fn(NodeId) -> Option<Arc<Node>>) -> Option<String> {
-    describe_reverts_with(reverts, node, NodeRevert::detail)
-}
-
 /// Names the nodes that have gone back. `None` if there are none.
-pub fn describe_reverts_with(
+pub fn describe_reverts(
     reverts: &BTreeMap<NodeId, NodeRevert>,
     node: impl Fn(NodeId) -> Option<Arc<Node>>,
     detail: impl Fn(&NodeRevert) -> String,
@@ -300,11 +285,6 @@ fn proves(allocation: &Allocation, own: &Job, version: &Job) -> bool {
         is_proved(allocation)
     };
     has_worked && version.runs_group_like(own, &allocation.group)
-}
-
-#[deprecated = "`sparing::spared_groups` has the whole rule"]
-pub fn may_have_upgraded_data(allocation: &Allocation, own: &Job, earlier: &Job, old: &TaskGroup) -> bool {
-    Run::of(allocation, own).is_some_and(|run| run.may_have_upgraded_data(earlier, old))
 }
 
 #[cfg(test)]

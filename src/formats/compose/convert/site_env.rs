@@ -15,7 +15,6 @@ pub fn site_env_names(group: &TaskGroup) -> Vec<&str> {
 }
 
 /// Those of [`site_env_names`] for which the service's own environment has no value.
-#[doc(hidden)]
 pub fn required_site_env_names(group: &TaskGroup) -> Vec<&str> {
     let mut names = Vec::new();
     for task in &group.tasks {
@@ -27,7 +26,6 @@ pub fn required_site_env_names(group: &TaskGroup) -> Vec<&str> {
 }
 
 /// Whether a change of its site's variable restarts the task, as with `site_env`.
-#[doc(hidden)]
 pub fn restarts_for_site_variable(task: &Task) -> bool {
     let mut restarting =
         task.templates.iter().filter(|template| !template.once && !matches!(&*template.change_mode, "noop" | "signal" | "script"));

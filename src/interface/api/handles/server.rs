@@ -231,7 +231,6 @@ pub trait ServerHandle: Send + Sync + 'static {
     }
 
     /// The disks of the servers, by their names. Only the leader knows them.
-    #[doc(hidden)]
     fn server_usage(&self) -> BTreeMap<Text, NodeUsage> {
         BTreeMap::new()
     }

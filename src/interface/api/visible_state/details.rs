@@ -58,7 +58,6 @@ impl VisibleState {
     }
 
     /// The instances of a system job on silent nodes that its condition does not count.
-    #[doc(hidden)]
     pub fn unknown_instances(&self, job: &Job) -> u32 {
         if job.job_type == JobType::System { self.state.condition_details(job, Timestamp::now()).unknown } else { 0 }
     }

@@ -55,7 +55,7 @@ pub struct ApplyArgs {
     #[arg(long, value_name = "NAME", requires = "dry_run")]
     source: Option<String>,
     /// Let jobs start on empty or other volumes in place of volumes with data, which are kept
-    #[arg(long = "switch-volumes", alias = "start-empty")]
+    #[arg(long = "switch-volumes")]
     start_empty: bool,
     /// Print the plan and the result as JSON; implies -detach
     #[arg(long)]

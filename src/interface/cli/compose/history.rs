@@ -62,7 +62,7 @@ pub struct RollbackArgs {
     #[arg(long)]
     rerun: bool,
     /// Let services get other volumes in place of volumes with data, which are kept
-    #[arg(long, alias = "start-empty")]
+    #[arg(long)]
     switch_volumes: bool,
     /// Print the result as JSON
     #[arg(long)]

@@ -106,7 +106,7 @@ pub struct ChangeArgs {
     #[arg(long)]
     remove_orphans: bool,
     /// Let services get other volumes, also empty ones, in place of volumes with data, which are kept
-    #[arg(long, alias = "start-empty")]
+    #[arg(long)]
     switch_volumes: bool,
     /// Accepted for compatibility: these change nothing in the output
     #[arg(long, aliases = ["quiet-build", "yes"], short = 'y', hide = true, action = clap::ArgAction::Count)]

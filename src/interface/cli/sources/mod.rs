@@ -109,7 +109,7 @@ pub struct SyncArgs {
     #[arg(long)]
     force: bool,
     /// Let jobs start on empty or other volumes in place of volumes with data, which are kept
-    #[arg(long = "switch-volumes", alias = "start-empty")]
+    #[arg(long = "switch-volumes")]
     start_empty: bool,
     #[command(flatten)]
     source: NameArgs,

@@ -40,8 +40,6 @@ pub struct TaskSlot {
     pub templates: JoinSet<()>,
     /// Whether the task has to restart because a template has changed.
     pub freshness: Freshness,
-    #[deprecated = "use `freshness`; this field follows it, and writing it has no effect"]
-    pub is_outdated: bool,
     pub(super) healing: Healing,
     /// The servers are being asked when the task is drained.
     pub awaits_drain: bool,
@@ -57,7 +55,6 @@ pub struct TaskSlot {
 }
 
 impl TaskSlot {
-    #[allow(deprecated, reason = "it initializes `is_outdated`")]
     pub fn new(machine: TaskMachine) -> Self {
         Self {
             healing: Healing::recorded(machine.state()),
@@ -68,7 +65,6 @@ impl TaskSlot {
             digest: None,
             templates: JoinSet::new(),
             freshness: Freshness::Current,
-            is_outdated: false,
             awaits_drain: false,
             releasing: None,
             start: 0,
@@ -80,12 +76,6 @@ impl TaskSlot {
 
     pub fn restored(machine: TaskMachine, record: TaskRecord) -> Self {
         Self { run_dir: record.run_dir.clone(), journalled: Box::new(record), ..Self::new(machine) }
-    }
-
-    #[allow(deprecated, reason = "it keeps `is_outdated` correct")]
-    pub(super) fn set_freshness(&mut self, freshness: Freshness) {
-        self.freshness = freshness;
-        self.is_outdated = freshness != Freshness::Current;
     }
 
     pub fn run_dir(&self) -> Option<&Path> {
@@ -160,7 +150,7 @@ impl TaskSlot {
         self.cancel = None;
         self.environment = None;
         self.templates = JoinSet::new();
-        self.set_freshness(Freshness::Current);
+        self.freshness = Freshness::Current;
         self.awaits_drain = false;
         self.handle.take()
     }

@@ -51,11 +51,6 @@ pub fn started(at: Timestamp) -> TaskEvent {
     TaskEvent::usual(Usual::Started, at)
 }
 
-#[deprecated = "this event lacks the task's usage and the cause of a forced exit, which `TaskMachine` records"]
-pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
-    exited(at, exit, None, Vec::new())
-}
-
 /// `usage`: see [`TaskState::usage_details`].
 pub(super) fn exited(at: Timestamp, exit: &ExitRecord, forced: Option<&ForcedExit>, usage: Vec<(&'static str, String)>) -> TaskEvent {
     let mut message = if exit.unknown { "Exit status unknown".to_owned() } else { format!("Exit Code: {}", exit.exit_code) };

@@ -47,7 +47,7 @@ pub fn make_writable(directory: &File, name: &OsStr) -> io::Result<()> {
     if is_root() { Ok(()) } else { Ok(chmodat(directory, name, Mode::RWXU, AtFlags::empty())?) }
 }
 
-/// Removes an entry with everything below it, if it exists. Like `util::removal`, it enters no mount; unlike that, it needs no path.
+/// Removes an entry with everything below it, if it exists. Like `files::removal`, it enters no mount; unlike that, it needs no path.
 pub fn remove(directory: &File, name: &OsStr) -> io::Result<()> {
     match unlinkat(directory, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),

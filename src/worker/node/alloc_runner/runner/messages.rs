@@ -210,7 +210,7 @@ impl AllocRunner {
             TaskReport::Described(facts) => return self.take_facts(name, *facts),
             TaskReport::Outdated(freshness) => {
                 if slot.machine.is_running() && !slot.machine.has_schedule() {
-                    slot.set_freshness(freshness);
+                    slot.freshness = freshness;
                 }
                 return;
             }
