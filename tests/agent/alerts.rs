@@ -90,7 +90,12 @@ fn a_crash_loop_sends_one_message_and_another_at_its_end() {
     let mut shown = agent.cli_ok(&words(&format!("alert channel add ops -webhook {url}/hush -wait 1s")));
     let other = agent.cli_ok(&words(&format!("alert channel add other -webhook {url}/other -wait 0s -namespace shop")));
     assert!(other.contains("There is no namespace shop yet"), "{other}");
-    agent.cli_ok(&words(&format!("alert channel add alive -heartbeat {url}/ping -repeat 1s")));
+    // PowerShell saves text as UTF-16.
+    let saved = agent.dir.path().join("heartbeat.txt");
+    fs::write(&saved, format!("\u{feff}{url}/ping\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
+    let mut add = Command::new(pannier_kit::program());
+    add.args(words("alert channel add alive -heartbeat - -repeat 1s")).env("NOMAD_ADDR", agent.address());
+    assert!(add.stdin(fs::File::open(saved).unwrap()).status().unwrap().success());
     assert!(refused(&agent, &words(&format!("alert channel add ops -webhook {url}"))).contains("add -replace"));
     assert!(refused(&agent, &words(&format!("alert channel add fast -webhook {url} -repeat 1ms"))).contains("at least 1m"));
 

@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -187,8 +187,7 @@ impl LoginArgs {
         let scope = parse_scope(&self.registry.host)?;
         let (client, path, mut name) = self.registry.locate(&scope)?;
         ensure!(!std::io::stdin().is_terminal(), "the password is read from standard input: add `< FILE` to the command");
-        let password =
-            pannier_util::text_file::decode(&stdin::read_to_end().await?).context("standard input is no text")?.trim().to_owned();
+        let password = stdin::read_text().await?.trim().to_owned();
         ensure!(!password.is_empty(), "standard input has no password, so nothing was stored");
         let items = [(USERNAME.to_owned(), self.username), (PASSWORD.to_owned(), password)].into();
         let mut variable = Variable { path, items: Some(items), ..Variable::default() };

@@ -2,6 +2,8 @@
 
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 
+use anyhow::Context as _;
+
 /// Reads standard input to its end.
 ///
 /// # Errors
@@ -12,6 +14,14 @@ pub async fn read_to_end() -> io::Result<Vec<u8>> {
         io::stdin().read_to_end(&mut bytes).map(|_| bytes)
     });
     reading.await.map_err(io::Error::other)?
+}
+
+/// Reads standard input as the text of a file that a user has saved.
+///
+/// # Errors
+/// When it cannot be read, or is no text.
+pub async fn read_text() -> anyhow::Result<String> {
+    pannier_util::text_file::decode(&read_to_end().await?).context("standard input is no text")
 }
 
 /// Asks the user a question. `None` if there is no terminal. An empty response means no.

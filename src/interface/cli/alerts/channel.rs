@@ -1,6 +1,6 @@
 //! `alert channel ...`.
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::FilterArgs;
@@ -135,7 +135,7 @@ impl AddArgs {
         };
         let secrets = [&mut request.webhook, &mut request.routing_key, &mut request.mail_password, &mut request.heartbeat];
         if let Some(secret) = secrets.into_iter().find(|secret| secret.as_str() == "-") {
-            let text = String::from_utf8(stdin::read_to_end().await?).ok().context("standard input is not UTF-8")?;
+            let text = stdin::read_text().await?;
             text.trim_end_matches(['\r', '\n']).clone_into(secret);
         }
         let AlertChannel { name, kind, target, filter, wait, repeat, abandoned_incidents, .. } =

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
 
 use super::address::settled;
@@ -118,11 +117,11 @@ impl AddArgs {
             if std::io::IsTerminal::is_terminal(&std::io::stdin()) {
                 note("Type the secret, then Enter and Ctrl-D.");
             }
-            secret = String::from_utf8(stdin::read_to_end().await?).ok().context("standard input is not UTF-8")?;
+            secret = stdin::read_text().await?;
         }
         let request = DnsZoneRequest {
             provider: self.provider,
-            secret: secret.trim_start_matches('\u{feff}').trim().to_owned(),
+            secret: secret.trim().to_owned(),
             key: self.key.unwrap_or_default(),
             algorithm: self.algorithm.unwrap_or_default(),
             server: self.server.unwrap_or_default(),

@@ -102,7 +102,7 @@ impl AddArgs {
         let mut secrets: Vec<_> = request.headers.values_mut().chain([&mut request.url]).filter(|secret| secret.as_str() == "-").collect();
         anyhow::ensure!(secrets.len() <= 1, "only one value can be read from standard input");
         if let Some(secret) = secrets.pop() {
-            let text = String::from_utf8(stdin::read_to_end().await?).ok().context("standard input is not UTF-8")?;
+            let text = stdin::read_text().await?;
             text.trim().clone_into(secret);
         }
         let LogSink { name, address, .. } = self.connection.open()?.client.put_log_sink(&self.name, &request).await?;

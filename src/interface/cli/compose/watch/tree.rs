@@ -40,8 +40,8 @@ impl Tree {
     pub fn new(service: &Service, rule: &WatchRule, notifier: &Notifier) -> Self {
         let (mut ignored, mut included) = (Patterns::default(), Patterns::default());
         if let Some(context) = service.build.as_ref().map(|build| Path::new(&build.context)) {
-            let text = fs::read_to_string(context.join(".dockerignore")).unwrap_or_default();
-            ignored.add(context, &mut text.trim_start_matches('\u{feff}').lines());
+            let text = pannier_util::text_file::read_lossy(context.join(".dockerignore")).unwrap_or_default();
+            ignored.add(context, &mut text.lines());
         }
         ignored.add(&rule.path, &mut rule.ignore.iter().map(String::as_str).chain(ALWAYS_IGNORED));
         included.add(&rule.path, &mut rule.include.iter().map(String::as_str));
