@@ -204,6 +204,7 @@ fn a_new_volume_starts_empty_beside_backups_only_by_force() {
     store_password(&new);
     let said = refused(&new, &create);
     assert!(said.contains("pannier volume restore") && said.contains("pannier volume backup -force"), "{said}");
+    new.wait("the condition", || new.cli_ok(&["status"]).contains("Volume db waits for a restore"));
     assert!(new.cli_ok(&["volume", "backup", "-force", "db"]).contains("starts empty"));
     assert_eq!(fs::read_dir(data(&new, "db")).unwrap().count(), 0);
     new.cli_ok(&["volume", "backup", "db"]);

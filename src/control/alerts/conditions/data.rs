@@ -46,6 +46,19 @@ pub(super) fn add_backups(found: &mut Conditions, state: &State) {
     }
 }
 
+/// The new volumes that wait because their targets have backups of their names.
+pub(super) fn add_stopped_volumes(found: &mut Conditions, state: &State) {
+    for row in state.objects::<Backups>().filter(|row| row.run.is_none()) {
+        let BackupSubject::Volume(id) = row.subject else { continue };
+        let Some(volume) = state.volume(id).filter(|volume| volume.is_stopped_at_backups() && !volume.is_deleted()) else { continue };
+        let subject = Subject::Volume { namespace: volume.namespace.clone(), id };
+        let title = format!("Volume {} waits for a restore", super::volumes::title_of(volume));
+        let cause = volume.status.problem().map(ToString::to_string).unwrap_or_default();
+        let jobs = state.jobs_of_volume(volume).into_iter().filter(|job| job.parent_id.is_none()).map(|job| job.key.clone()).collect();
+        found.add(Condition { jobs, ..condition(ConditionKind::VolumeUnavailable, subject, &volume.name, &title, &cause, &[]) });
+    }
+}
+
 pub(super) fn add_pending_retentions(found: &mut Conditions, state: &State, now: Timestamp) {
     for volume in state.volumes() {
         let Some(pending) = state.pending_retention(volume, None, now) else { continue };

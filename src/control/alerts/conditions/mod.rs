@@ -93,6 +93,7 @@ impl Conditions {
         jobs::add_missed_runs(&mut found, state, now);
         jobs::add_images(&mut found, state, now);
         data::add_backups(&mut found, state);
+        data::add_stopped_volumes(&mut found, state);
         data::add_pending_retentions(&mut found, state, now);
         data::add_certificates(&mut found, state, now);
         addresses::add(&mut found, state);

@@ -256,6 +256,10 @@ impl Known {
     /// The servers must have recorded that the volume exists. Otherwise it could be made again after a task has written to it.
     fn usable_path<'a>(&'a self, volume: &'a Volume) -> Result<&'a Path, &'a str> {
         let found = self.found.get(&volume.id).filter(|(copy, _)| *copy == volume.copy).map(|(_, status)| status);
+        // The servers refuse a new volume whose data may be elsewhere.
+        if let VolumeStatus::Failed { reason } = &volume.status {
+            return Err(reason);
+        }
         match found {
             Some(VolumeStatus::Failed { reason } | VolumeStatus::Unavailable { reason, .. }) => Err(reason),
             Some(VolumeStatus::Ready { path, .. }) if volume.path().is_some() && self.runners.strong_count() > 0 => Ok(Path::new(&**path)),
