@@ -42,7 +42,7 @@ pages! {
     "Jobs": "jobs" "compose" "containers" "downloads" "virtual-machines" "variables" "volumes" "standby" "placement" "runs" "workflows";
     "Traffic": "networking" "cluster-network" "ingress" "addresses" "certificates" "ingress-tags";
     "Deployment and scaling": "release-rules" "gitops" "developing" "autoscaling" "scale-to-zero";
-    "Operation": "web" "logs" "monitoring" "alerts" "backup" "upgrades" "edge" "fleets" "health";
+    "Operation": "web" "logs" "monitoring" "alerts" "backup" "upgrades" "changelog" "edge" "fleets" "health";
     "Security and teams": "security" "access" "login" "audit" "namespaces" "quotas";
     "Reference": "commands" "jobspec" "configuration" "http-api" "guarantees" "limits" "glossary" "measurements";
     "For contributors": "architecture" "contributing";

@@ -1,4 +1,4 @@
-//! Checks that the manual and the help describe the present version. What differs from earlier ones belongs in `upgrades.md`.
+//! Checks that the manual and the help describe the present version. What differs from earlier ones belongs in `changelog.md`.
 
 use clap::CommandFactory as _;
 
@@ -6,7 +6,7 @@ use crate::Cli;
 use pannier_manual::PAGES;
 
 /// These pages name versions as the origin of an upgrade, of a test or of a measurement.
-const PAGES_WITH_VERSIONS: [&str; 3] = ["upgrades", "contributing", "measurements"];
+const PAGES_WITH_VERSIONS: [&str; 4] = ["changelog", "upgrades", "contributing", "measurements"];
 
 /// A number such as 0.17 is a version after these words, unless a unit follows.
 const WORDS_BEFORE_VERSIONS: [&str; 11] = ["pannier", "version", "release", "before", "since", "until", "than", "from", "of", "in", "to"];

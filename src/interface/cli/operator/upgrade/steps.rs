@@ -1,4 +1,4 @@
-//! Reads the steps of an upgrade from the manual's page `upgrades`, which is the only place of their text.
+//! Reads the steps of an upgrade from the manual's page `changelog`, which is the only place of their text.
 //!
 //! A step is an item of a list. It belongs to the last heading `### From 0.N`, and to the last line such as `Before the upgrade:`. A label
 //! such as `**Compose:**` limits it to the clusters that use this feature.
@@ -84,7 +84,7 @@ pub fn features(steps: &[Step]) -> BTreeSet<Feature> {
 }
 
 fn page() -> String {
-    pannier_manual::find("upgrades").map(pannier_manual::Page::text).expect("the manual has the page `upgrades`")
+    pannier_manual::find("changelog").map(pannier_manual::Page::text).expect("the manual has the page `changelog`")
 }
 
 fn parse(page: &str) -> Vec<Step> {
@@ -116,7 +116,7 @@ fn plain_text(markdown: &str) -> String {
         && let Some((start, label)) = before.rsplit_once('[')
         && let Some((target, end)) = rest.split_once(')')
     {
-        let page = target.split_once(".md").map_or("upgrades", |(page, _)| page);
+        let page = target.split_once(".md").map_or("changelog", |(page, _)| page);
         text = format!("{start}{label}{end} See `pannier docs {page}`.");
     }
     text
