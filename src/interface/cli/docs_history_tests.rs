@@ -33,7 +33,7 @@ fn references_to_versions(text: &str) -> Vec<String> {
 
 fn assert_describes_present(name: &str, text: &str) {
     let passages = references_to_versions(text);
-    assert!(passages.is_empty(), "{name} refers to a version of pannier, which only upgrades.md should do: {passages:?}");
+    assert!(passages.is_empty(), "{name} refers to a version of pannier, which only the changelog should do: {passages:?}");
 }
 
 fn check_help(path: &str, command: &clap::Command) {
