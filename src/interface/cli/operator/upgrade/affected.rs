@@ -3,8 +3,10 @@
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use pannier_client::{Client, ClientError};
-use pannier_model::Job;
+use pannier_model::ingress::Ingress;
 use pannier_model::public_issuer::PublicIssuer;
+use pannier_model::task::VolumeMount;
+use pannier_model::{Job, JobType, Task, TaskGroup};
 
 /// How many jobs are read at once.
 const PARALLEL_READS: usize = 16;
@@ -12,28 +14,47 @@ const PARALLEL_READS: usize = 16;
 /// What a job has that a release treats differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum JobTrait {
+    Allow,
     Artifacts,
+    ImageVolume,
+    Migration,
+    NodeLocalVolume,
+    ProtectedPort,
     ReadOnlyVolume,
+    StoppedProtectedRoute,
 }
 
 impl JobTrait {
     /// The jobs that have it, as `NAMESPACE/ID`.
     pub fn names(self, jobs: &[Job]) -> Vec<String> {
-        jobs.iter().filter(|job| self.is_in(job)).map(|job| format!("{}/{}", job.key.namespace, job.key.id)).collect()
+        let affected = jobs.iter().filter(|job| job.groups.iter().any(|group| self.is_in(job, group)));
+        affected.map(|job| format!("{}/{}", job.key.namespace, job.key.id)).collect()
     }
 
-    fn is_in(self, job: &Job) -> bool {
-        let mut tasks = job.groups.iter().flat_map(|group| group.tasks.iter().map(move |task| (group, task)));
+    fn is_in(self, job: &Job, group: &TaskGroup) -> bool {
+        let is_service = job.job_type == JobType::Service;
         match self {
-            Self::Artifacts => tasks.any(|(_, task)| !task.artifacts.is_empty()),
-            Self::ReadOnlyVolume => tasks.any(|(group, task)| {
-                let mut mounts = task.volume_mounts.iter();
-                let is_read_only =
-                    mounts.any(|mount| mount.read_only || group.volumes.get(&mount.volume).is_some_and(|volume| volume.read_only));
-                is_read_only && matches!(&*task.driver, "exec" | "java")
-            }),
+            Self::Allow => group.all_services().any(|service| service.allow.is_some()),
+            Self::Artifacts => group.tasks.iter().any(|task| !task.artifacts.is_empty()),
+            Self::ImageVolume => is_service && group.tasks.iter().any(Task::keeps_volumes),
+            Self::Migration => group.run_once && job.project().is_none(),
+            Self::NodeLocalVolume => is_service && has_node_local_volume(group),
+            Self::ProtectedPort => group.protected_ports().next().is_some(),
+            Self::ReadOnlyVolume => group.tasks.iter().any(|task| mounts_read_only_beside_the_node(group, task)),
+            Self::StoppedProtectedRoute => job.stop && group.all_services().flat_map(|service| &service.ingress).any(Ingress::restricts),
         }
     }
+}
+
+fn has_node_local_volume(group: &TaskGroup) -> bool {
+    let has_named_volume = group.tasks.iter().any(|task| task.node_local_volumes().next().is_some());
+    has_named_volume || group.volumes.values().any(|request| request.sticky && request.writes() && !request.create)
+}
+
+/// Whether the task sees both the programs of its node and a read-only volume.
+fn mounts_read_only_beside_the_node(group: &TaskGroup, task: &Task) -> bool {
+    let is_read_only = |mount: &VolumeMount| mount.read_only || group.volumes.get(&mount.volume).is_some_and(|volume| volume.read_only);
+    matches!(&*task.driver, "exec" | "java") && task.volume_mounts.iter().any(is_read_only)
 }
 
 /// The jobs of all namespaces. The runs of a periodic or parameterized job are like their parent, and are left out.

@@ -106,7 +106,11 @@ mod tests {
                     r#"{"ID": "web", "Namespace": "shop", "TaskGroups": [{"Name": "g", "Tasks": [
                         {"Name": "t", "Driver": "exec", "Artifacts": [{"GetterSource": "s3://acme/web"}]}]}]}"#
                 }
-                "/v1/job/db" => r#"{"ID": "db", "Namespace": "shop", "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t"}]}]}"#,
+                "/v1/job/db" => {
+                    r#"{"ID": "db", "Namespace": "shop", "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t"}],
+                        "Networks": [{"Mode": "bridge", "DynamicPorts": [{"Label": "sql", "To": 5432}]}],
+                        "Services": [{"Name": "db", "PortLabel": "sql", "Connect": {"SidecarService": {}}}]}]}"#
+                }
                 "/v1/volumes/backups" => r#"[{"Namespace": "shop", "Name": "db", "GeneratedPasswordVariable": "backup/generated"}, {}]"#,
                 "/v1/acl/auth-methods" => r#"[{"Name": "ci"}, {"Name": "sso"}]"#,
                 "/v1/acl/auth-method/ci" => r#"{"Config": {"OIDCDiscoveryURL": "https://gitlab.com"}}"#,
@@ -118,6 +122,7 @@ mod tests {
         .await;
         let affected = |feature| steps.iter().find(|step| step.feature == Some(feature)).map(|step| step.affected.join(" "));
         assert_eq!(affected(Feature::OfJobs(JobTrait::Artifacts)).as_deref(), Some("shop/web"));
+        assert_eq!(affected(Feature::OfJobs(JobTrait::ProtectedPort)).as_deref(), Some("shop/db"));
         assert_eq!(affected(Feature::OfJobs(JobTrait::ReadOnlyVolume)), None);
         assert_eq!(affected(Feature::GeneratedPassword).as_deref(), Some("shop/db"));
         assert_eq!(affected(Feature::PublicIssuer).as_deref(), Some("ci"));
