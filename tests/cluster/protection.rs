@@ -76,6 +76,9 @@ fn a_password_holds_at_the_port_and_while_its_job_is_stopped() {
     cluster.wait("the route to end", |cluster| status(cluster, "c1", HOST, "/admin") != 401);
     assert_eq!([status(&cluster, "c1", HOST, "/admin/users"), status(&cluster, "c1", HOST, "/")], [503, 200]);
     cluster.wait("the rules to go", |cluster| !cluster.machine("c2").shell("nft list tables").contains("pannier-ports"));
+    cluster.wait("the job to end", |cluster| cluster.get("/v1/job/admin")["Status"] == "dead");
+    cluster.cli("s1", &["system", "gc"]);
+    assert_eq!(cluster.get("/v1/job/admin")["Stop"], true, "only a purge opens the path");
     cluster.cli("s1", &["job", "stop", "-purge", "admin"]);
     cluster.wait("the path to be free", |cluster| status(cluster, "c1", HOST, "/admin") == 200);
 }

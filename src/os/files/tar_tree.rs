@@ -10,6 +10,9 @@ use std::time::Duration;
 /// File times advance in steps of up to 10 ms. After this pause, each further write changes the time of its file.
 const TIME_STEP: Duration = Duration::from_millis(20);
 
+/// They end a failed archive, so that the next program in a pipe does not take it for a complete one.
+const INVALID_HEADERS: [u8; 1024] = [b'!'; 1024];
+
 const CHANGED: &str =
     "the files have changed while they were read, so the copy would not show one moment. Stop the program that writes them";
 
@@ -17,16 +20,20 @@ const CHANGED: &str =
 ///
 /// # Errors
 /// Also if anything in the directory changes meanwhile, because such a copy of a database is damaged.
+#[expect(clippy::disallowed_methods, reason = "it blocks anyway, and no event tells that the time of files has advanced")]
 pub fn write(directory: &Path, output: &mut dyn Write) -> io::Result<()> {
     let before = fingerprint(directory)?;
     std::thread::sleep(TIME_STEP);
     let mut archive = tar::Builder::new(output);
     archive.follow_symlinks(false);
-    walk(directory, &mut |name, _| archive.append_path_with_name(directory.join(name), name))?;
-    if fingerprint(directory)? != before {
-        return Err(io::Error::other(CHANGED));
-    }
-    archive.into_inner()?.flush()
+    let written = walk(directory, &mut |name, _| archive.append_path_with_name(directory.join(name), name));
+    let error = match written.and_then(|()| fingerprint(directory)) {
+        Ok(after) if after == before => return archive.into_inner()?.flush(),
+        Ok(_) => io::Error::other(CHANGED),
+        Err(error) => error,
+    };
+    let _ = archive.get_mut().write_all(&INVALID_HEADERS);
+    Err(error)
 }
 
 /// A number that changes with each write, rename or removal in the directory.
@@ -95,12 +102,12 @@ mod tests {
     use super::*;
 
     /// Changes the directory when the first bytes of the archive arrive.
-    struct Disturbing<F>(Option<F>);
+    struct Disturbing<F>(Option<F>, Vec<u8>);
 
     impl<F: FnOnce() -> io::Result<()>> Write for Disturbing<F> {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.take().map_or(Ok(()), |change| change())?;
-            Ok(bytes.len())
+            self.1.write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -114,7 +121,11 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let file = directory.path().join("table");
             fs::write(&file, "old").unwrap();
-            write(directory.path(), &mut Disturbing(Some(|| change(&file)))).map_err(|error| error.to_string())
+            let mut output = Disturbing(Some(|| change(&file)), Vec::new());
+            let written = write(directory.path(), &mut output).map_err(|error| error.to_string());
+            let is_accepted = read(&mut output.1.as_slice(), tempfile::tempdir().unwrap().path(), false).is_ok();
+            assert_eq!(is_accepted, written.is_ok());
+            written
         };
         assert_eq!(archive_with(|file| fs::read(file).map(drop)), Ok(()));
         assert_eq!(archive_with(|file| fs::write(file, "new")), Err(CHANGED.to_owned()));

@@ -187,6 +187,8 @@ fn a_volume_that_is_newer_than_the_recovered_state_waits_for_its_restore() {
     new.cli_ok(&["volume", "restore", "-yes", "db"]);
     new.wait_count("shop", "running", 1);
     assert!(data(&new, "db").join("old").exists());
+    new.cli_ok(&["operator", "backup", "disable"]);
+    assert!(refused(&new, &["operator", "backup", "status"]).contains("has no backups"));
     assert!(refused(&new, &["volume", "backup", "db"]).contains("pannier operator resume"));
 }
 

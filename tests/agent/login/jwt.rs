@@ -176,7 +176,14 @@ fn a_rule_for_a_public_issuer_must_name_a_customer() {
 
     config["BoundIssuer"] = json!(["https://gitlab.com"]);
     put_method(&server, "ci", "JWT", &config);
-    for selector in ["", r#"value.ref == "main""#] {
+    for selector in [
+        "",
+        "value.ref == main",
+        "value.id == \"7\" or value.ref == main",
+        "value.id != \"13\"",
+        "\"7\" in value.id",
+        "value.id matches \"7\"",
+    ] {
         let rule = json!({"AuthMethod": "ci", "Selector": selector, "BindType": "policy", "BindName": "deploy-${value.ref}"});
         assert_refused(&server, "/v1/acl/binding-rule", &rule, (400, "every customer of gitlab.com"));
     }

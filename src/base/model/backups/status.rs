@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::backup_policy::{BackupPolicy, BackupSecrets, BackupTarget};
+use crate::backup_policy::{BackupPolicy, BackupSecrets, BackupTarget, CLUSTER_REPOSITORY};
 use crate::backup_repository::EarlierRepository;
 use crate::backup_worker::{Expectation, RepositoryAccess};
 use crate::local_snapshots::LocalSnapshots;
@@ -21,8 +21,8 @@ const EMPTIED: &str = "the volume is empty, but its last backup has data, so thi
                        was emptied on purpose, go on by a backup with -force";
 
 /// Why a recovered cluster takes no backups, and the way out.
-pub const PAUSED: &str = "the backups are paused, because their target is that of the cluster whose state was recovered here. If that \
-                          cluster is out of service, run `pannier operator resume`";
+pub const PAUSED: &str = "the backups are paused, because they would go to the targets of the cluster whose state was recovered \
+                          here. If that cluster is out of service, run `pannier operator resume`";
 
 /// The state lists only the newest backups of a repository.
 pub(super) const MAX_LISTED: usize = 200;
@@ -76,7 +76,7 @@ pub struct Backups {
     pub earlier: Vec<EarlierRepository>,
     #[serde(default)]
     pub local: Option<LocalSnapshots>,
-    /// The target is that of the cluster whose state was recovered here. Nothing is written to it until this cluster takes over.
+    /// Only in the row of the cluster: its state is that of another cluster, so it takes no backups at all until it takes over.
     #[serde(default)]
     pub is_paused: bool,
     /// A user lets the new volume start empty beside the backups of an earlier one. It counts until the volume's first backup.
@@ -266,6 +266,11 @@ impl Backups {
         }
     }
 
+    /// The row of a recovered cluster whose state has no backups. It only records the pause.
+    pub fn paused() -> Self {
+        Self { is_paused: true, ..Self::new(BackupSubject::Cluster, CLUSTER_REPOSITORY.into(), Text::default(), Timestamp::default()) }
+    }
+
     pub fn target(&self) -> Option<&BackupTarget> {
         self.policy.as_ref().map(|policy| &policy.target)
     }
@@ -287,7 +292,7 @@ impl Backups {
     ///
     /// After the clock was set back, the age of the last backup is unknown, so one is due at once.
     pub fn next_backup(&self, now: Timestamp) -> Option<Timestamp> {
-        let policy = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore && !self.is_paused)?;
+        let policy = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore)?;
         // A backup that has saved nothing leaves the schedule unfulfilled, whoever has started it.
         let is_unsaved = self.last_run.as_ref().is_some_and(|last| !last.is_restore && last.started_at > self.settled_at);
         let is_due = self.settled_at.is_ahead_of(now) || (is_unsaved && self.failure.is_some());

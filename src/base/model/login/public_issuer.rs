@@ -1,6 +1,7 @@
 //! The issuers that sign a token for each of their customers, with any audience.
 
-/// Only the `customer_claims` tell its customers apart. Anybody can give the others, such as the name of a branch, the same value.
+/// Only the `customer_claims` tell its customers apart. Anybody can give the others the same value: the name of a
+/// branch, a workflow that is called, or the user who has triggered a pipeline.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PublicIssuer {
     pub host: &'static str,
@@ -18,10 +19,7 @@ const ALL: [PublicIssuer; 5] = [
             "repository_owner",
             "enterprise_id",
             "enterprise",
-            "actor_id",
-            "actor",
             "workflow_ref",
-            "job_workflow_ref",
             "sub",
         ],
     },
@@ -36,10 +34,6 @@ const ALL: [PublicIssuer; 5] = [
             "job_project_path",
             "job_namespace_id",
             "job_namespace_path",
-            "ci_config_ref_uri",
-            "user_id",
-            "user_login",
-            "user_email",
             "email",
             "nickname",
             "preferred_username",

@@ -1,7 +1,15 @@
 //! The table of the backups of volumes and of the cluster's state.
 
 use super::Object;
+use crate::State;
 use pannier_model::volume_backup::{BackupSubject, Backups};
+
+impl State {
+    /// See [`Backups::is_paused`].
+    pub fn are_backups_paused(&self) -> bool {
+        self.object::<Backups>(&BackupSubject::Cluster).is_some_and(|row| row.is_paused)
+    }
+}
 
 impl Object for Backups {
     type Key = BackupSubject;

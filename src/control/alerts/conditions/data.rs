@@ -18,12 +18,14 @@ use pannier_util::shell::quoted;
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub(super) fn add_backups(found: &mut Conditions, state: &State) {
-    if state.objects::<Backups>().any(|row| row.is_scheduled && row.is_paused) {
-        let cause = "their target is that of the cluster whose state was recovered here. Take over only if that cluster is out of service";
+    let is_paused = state.are_backups_paused();
+    if is_paused && state.objects::<Backups>().any(|row| row.is_scheduled) {
+        let cause =
+            "they would go to the targets of the cluster whose state was recovered here. Take over only if that one is out of service";
         let commands = ["pannier operator resume".to_owned()];
         found.add(condition(ConditionKind::BackupFailed, Subject::Cluster, "", "The backups are paused", cause, &commands));
     }
-    for row in state.objects::<Backups>().filter(|row| (row.is_scheduled && !row.is_paused) || row.awaits_restore) {
+    for row in state.objects::<Backups>().filter(|row| (row.is_scheduled && !is_paused) || row.awaits_restore) {
         let Some(cause) = backup_problem(row) else { continue };
         let since = row.failure.as_ref().map(|failure| failure.at);
         let kind = ConditionKind::BackupFailed;

@@ -92,7 +92,8 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
         let Some(threshold) = threshold else { continue };
         let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, threshold))
             && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, threshold));
-        if is_quiet && is_older(job.submit_time, threshold) && !is_needed_for_rollback(state, job) && !state.reserves_routes(job) {
+        let is_needed = || is_needed_for_rollback(state, job) || state.reserves_routes(job) || has_protected_route(job);
+        if is_quiet && is_older(job.submit_time, threshold) && !is_needed() {
             collected.jobs.push(job.key.clone());
         }
     }
@@ -145,6 +146,11 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     // A node is removed together with its last allocations, or later.
     collected.nodes = expired_nodes(state, config, now).filter(|node| state.allocations_on_node(*node).all(|row| !kept(&row.id))).collect();
     collected
+}
+
+/// Without the job, the requests for such a route would go to another one, without its checks.
+fn has_protected_route(job: &Job) -> bool {
+    !job.job_type.is_batch() && job.routes().iter().any(|(_, routed)| routed.ingress.restricts())
 }
 
 /// Whether its replacement may be waiting for the `VOLUME` of its image on an absent node. Without the row, that would start empty.

@@ -106,10 +106,14 @@ pub async fn start_cluster(call: Call) -> HandlerResult {
 
 /// The backups at the target stay.
 pub async fn disable_cluster(call: Call) -> HandlerResult {
-    if call.api.server.store().load().object::<Backups>(&BackupSubject::Cluster).is_none() {
-        return Err(ApiError::not_found(NO_CLUSTER_BACKUPS));
-    }
-    call.api.server.submit(Write::<Backups>::delete(BackupSubject::Cluster)).await?;
+    let state = call.api.server.store().load();
+    let row = state.object::<Backups>(&BackupSubject::Cluster).filter(|row| row.is_scheduled);
+    let row = row.ok_or_else(|| ApiError::not_found(NO_CLUSTER_BACKUPS))?;
+    let write = match row.is_paused {
+        true => Write::put(Backups { restored_at: row.restored_at, ..Backups::paused() }),
+        false => Write::<Backups>::delete(BackupSubject::Cluster),
+    };
+    call.api.server.submit(write).await?;
     Ok(done())
 }
 

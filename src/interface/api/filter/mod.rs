@@ -147,6 +147,33 @@ impl Filter {
         walk(&self.root)
     }
 
+    /// Whether each object that passes has a value that the expression names, at one of the paths that `is_wanted` accepts.
+    ///
+    /// A part of a text names nothing, unless a pattern ties it to the beginning of the text, or to the domain of a mail address.
+    pub fn requires_value(&self, is_wanted: &dyn Fn(&[String]) -> bool) -> bool {
+        fn walk(expression: &Expression, is_wanted: &dyn Fn(&[String]) -> bool) -> bool {
+            match expression {
+                Expression::Any(parts) => parts.iter().all(|part| walk(part, is_wanted)),
+                Expression::All(parts) => parts.iter().any(|part| walk(part, is_wanted)),
+                Expression::Not(_) | Expression::Each { is_every: true, .. } | Expression::Match { negated: true, .. } => false,
+                Expression::Each { selector, inner, .. } => is_wanted(&selector.path) && walk(inner, &|path| path.len() == 1),
+                Expression::Match { selector, operator, .. } => {
+                    let names_value = match operator {
+                        Operator::Equal(_) => true,
+                        Operator::Contains(_) => selector.path[0] == "list",
+                        Operator::Matches(pattern) => {
+                            let pattern = pattern.as_str();
+                            pattern.starts_with('^') || (pattern.contains('@') && pattern.ends_with('$'))
+                        }
+                        Operator::Order(..) | Operator::Empty | Operator::Nil => false,
+                    };
+                    names_value && is_wanted(&selector.path)
+                }
+            }
+        }
+        walk(&self.root, is_wanted)
+    }
+
     /// Whether any selector starts with `field`. Callers use it to build an expensive part of the object only if it is needed.
     pub fn mentions(&self, field: &str) -> bool {
         self.paths().iter().any(|path| path.first().is_some_and(|first| first == field))

@@ -81,24 +81,26 @@ fn selects(selector: &str, identity: &Identity) -> Result<bool, FilterError> {
 /// Refuses a rule that would treat all customers of a public issuer alike.
 fn check_customer(rule: &BindingRule, method: &AuthMethod, issuer: &str) -> Result<(), String> {
     let Some(public) = PublicIssuer::named(issuer) else { return Ok(()) };
-    let filter = Filter::parse(&rule.selector).ok();
-    let selected = filter.as_ref().map(Filter::paths).unwrap_or_default();
-    let is_in_name = |variable: &str| match &rule.binding {
-        Binding::Role(template) | Binding::Policy(template) => interpolate(template, &|name| (name != variable).then_some("")).is_err(),
+    let names_customer = |kind: &str, name: &str| {
+        let mappings = if kind == "list" { &method.config.list_claims } else { &method.config.value_claims };
+        mappings.iter().any(|(claim, mapped)| mapped == name && public.is_customer_claim(claim))
+    };
+    let is_customer_path = |path: &[String]| matches!(path, [kind, name] if names_customer(kind, name));
+    let is_in_selector = Filter::parse(&rule.selector).is_ok_and(|filter| filter.requires_value(&is_customer_path));
+    // Such a name gives each customer another policy or role.
+    let is_customer_variable = |variable: &str| variable.strip_prefix("value.").is_some_and(|name| names_customer("value", name));
+    let is_in_name = match &rule.binding {
+        Binding::Role(name) | Binding::Policy(name) => {
+            interpolate(name, &|variable| (!is_customer_variable(variable)).then_some("")).is_err()
+        }
         Binding::Management => false,
     };
-    let is_used = |kind: &str, name: &str| {
-        selected.iter().any(|path| matches!(path, [first, second, ..] if first == kind && second == name))
-            || is_in_name(&format!("{kind}.{name}"))
-    };
-    for (kind, mappings) in [("value", &method.config.value_claims), ("list", &method.config.list_claims)] {
-        if mappings.iter().any(|(claim, name)| public.is_customer_claim(claim) && is_used(kind, name)) {
-            return Ok(());
-        }
+    if is_in_selector || is_in_name {
+        return Ok(());
     }
     Err(format!(
-        "every customer of {} can get a token that the rule matches. Map a claim that names yours in ClaimMappings, such as {}, and test it \
-         in the selector",
+        "every customer of {} can get a token that the rule matches. Map a claim that names yours in ClaimMappings, such as {}, and require \
+         its value in each alternative of the selector, with == or with a pattern that begins with ^",
         public.host, public.customer_claims[0]
     ))
 }

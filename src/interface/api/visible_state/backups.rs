@@ -23,7 +23,8 @@ impl VisibleState {
     /// `None` if it has never had a `backup` block or a restore.
     pub fn backups_of(&self, volume: Option<VolumeId>) -> Option<BackupStatus> {
         let row = self.state.object::<Backups>(&volume.map_or(BackupSubject::Cluster, BackupSubject::Volume));
-        self.describe_backups(row.filter(|row| !row.is_only_local())?, usize::MAX)
+        let is_only_pause = |row: &Backups| volume.is_none() && !row.is_scheduled;
+        self.describe_backups(row.filter(|row| !row.is_only_local() && !is_only_pause(row))?, usize::MAX)
     }
 
     /// The local snapshots of a volume that the principal may read, in the place of its backups.
@@ -64,6 +65,7 @@ impl VisibleState {
                 may_read.then(|| (id.to_string(), volume.namespace.to_string(), volume.name.to_string(), site))?
             }
         };
+        let paused = row.is_scheduled && self.state.are_backups_paused();
         let policy = row.policy.as_deref();
         let generated = policy.filter(|_| row.has_generated_password).map(|policy| policy.generated_variable().to_string());
         let left = row.left_copy.as_ref().filter(|left| listed > 1 || Timestamp::now().since(left.left_at) < LEFT_COPY_LISTED);
@@ -87,14 +89,14 @@ impl VisibleState {
             policy: policy.map(pannier_jobspec::json::backup::to_api),
             repository: policy.map(|policy| policy.target.location(&row.repository)).unwrap_or_default(),
             generated_password_variable: generated.unwrap_or_default(),
-            next_time: row.next_backup(Timestamp::now()).map_or(0, |time| time.0),
+            next_time: row.next_backup(Timestamp::now()).filter(|_| !paused).map_or(0, |time| time.0),
             backups,
             error: row.failure.as_ref().map(|failure| failure.message.to_string()).unwrap_or_default(),
             verify_time: row.verification.as_ref().map_or(0, |verification| verification.at.0),
             damaged: row.verification.as_ref().is_some_and(|verification| verification.is_damaged),
             paused_for: u64::try_from(row.paused_for.as_nanos()).unwrap_or(u64::MAX),
             awaits_restore: row.awaits_restore,
-            paused: row.is_paused,
+            paused,
             run: row.run.as_ref().filter(|run| run.local.is_none() || run.is_restore()).map(describe_run),
             last_run: row.last_run.as_ref().map(describe_result),
         })

@@ -29,7 +29,7 @@ pub(crate) fn check(state: &State, job: &Job) -> Result<(), NodeLocalData> {
     }
     for group in job.groups.iter().filter(|group| !job.runs_to_end(group)) {
         let nodes = || state.nodes().filter(|node| !state.is_retired(node.id) && may_run_on(job, group, node));
-        if let Some(name) = group.tasks.iter().flat_map(|task| task.node_local_volumes()).next()
+        if let Some(name) = group.tasks.iter().flat_map(pannier_model::Task::node_local_volumes).next()
             && nodes().nth(1).is_some()
         {
             return Err(NodeLocalData::NamedVolume { group: group.name.clone(), name: name.to_owned() });

@@ -162,8 +162,7 @@ impl DownArgs {
         if self.volumes {
             return Box::pin(image_volumes.discard(client)).await;
         }
-        image_volumes.tell_kept();
-        Ok(())
+        Box::pin(image_volumes.tell_kept(client)).await
     }
 
     /// Whether the command is about this service.

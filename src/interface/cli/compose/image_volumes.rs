@@ -28,26 +28,35 @@ impl ImageVolumes {
         Ok(Self(written.filter_map(|row| row.id.parse().ok()).collect()))
     }
 
-    pub fn tell_kept(&self) {
+    pub async fn tell_kept(&self, client: &Client) -> Result<(), ClientError> {
         if !self.0.is_empty() {
             note("The data in the VOLUME of an image is set aside, and new containers start without it: see `pannier volume status`.");
+        }
+        for VolumeCopy { id, name, .. } in self.copies(client).await? {
+            note(&format!("Kept {name}; `pannier volume adopt -as NAME {id}` makes it a volume that the service can mount"));
+        }
+        Ok(())
+    }
+
+    /// Waits until the nodes have reported them.
+    async fn copies(&self, client: &Client) -> Result<Vec<VolumeCopy>, ClientError> {
+        if self.0.is_empty() {
+            return Ok(Vec::new());
+        }
+        let deadline = Instant::now() + REPORT_TIMEOUT;
+        loop {
+            let Some(mut copies) = unless_denied(client.list_volume_copies().await.map(Some))? else { return Ok(Vec::new()) };
+            copies.retain(|copy| self.0.iter().any(|container| is_left_by(copy, *container)));
+            let is_complete = self.0.iter().all(|container| copies.iter().any(|copy| is_left_by(copy, *container)));
+            if is_complete || Instant::now() >= deadline {
+                return Ok(copies);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     pub async fn discard(&self, client: &Client) -> Result<(), ClientError> {
-        if self.0.is_empty() {
-            return Ok(());
-        }
-        let deadline = Instant::now() + REPORT_TIMEOUT;
-        let copies = loop {
-            let Some(copies) = unless_denied(client.list_volume_copies().await.map(Some))? else { break Vec::new() };
-            let is_complete = self.0.iter().all(|container| copies.iter().any(|copy| is_left_by(copy, *container)));
-            if is_complete || Instant::now() >= deadline {
-                break copies;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        };
-        for copy in copies.iter().filter(|copy| self.0.iter().any(|container| is_left_by(copy, *container))) {
+        for copy in &self.copies(client).await? {
             let VolumeCopy { id, name, .. } = copy;
             match client.discard_volume_copy(id).await {
                 Ok(_) => note(&format!("Deleted volume {name}; for a day, `pannier volume adopt {id}` brings it back")),

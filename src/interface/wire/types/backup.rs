@@ -43,7 +43,7 @@ pub struct BackupStatus {
     pub site: String,
     /// `Backups` includes their backups.
     pub earlier_repositories: Vec<EarlierRepository>,
-    /// The target is that of the cluster whose state was recovered here. Nothing is written to it until this cluster takes over.
+    /// The cluster was recovered from the state of another one, and takes no backups until it takes over.
     pub paused: bool,
 }
 

@@ -74,14 +74,17 @@ pub fn set_aside_all(shared: &Shared, view: &AllocView) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the instance was removed from its job. No successor takes its volumes then, so they need not wait for the collection.
+/// Whether no successor takes the volumes of the instance, so that they need not wait for the collection.
 pub fn was_removed(assignment: &Assignment) -> bool {
     let Assignment { allocation, job } = assignment;
     // The group of a job that is no project may have been renamed, and its successor may still fetch them.
     let may_be_fetched = are_kept(assignment) && job.project().is_none();
-    StopReason::of(allocation) == Some(StopReason::NotNeeded)
-        && !may_be_fetched
-        && job.group(&allocation.group).is_some_and(|group| !job.runs_to_end(group))
+    let is_left = match StopReason::of(allocation) {
+        Some(StopReason::NotNeeded) => !may_be_fetched,
+        Some(StopReason::Updated) => !are_kept(assignment),
+        _ => false,
+    };
+    is_left && job.group(&allocation.group).is_some_and(|group| !job.runs_to_end(group))
 }
 
 pub fn set_aside_volumes(shared: &Shared, assignment: &Assignment) -> io::Result<()> {

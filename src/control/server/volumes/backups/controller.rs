@@ -77,7 +77,7 @@ fn step_for_secrets(server: &Server, state: &State, row: &Backups, now: Timestam
     }
     let volume = decision::volume_of(state, row)?;
     let is_untried = row.last_run.is_none() && row.run.is_none() && row.next_backup(now).is_some();
-    if !is_untried || !decision::is_available(state, volume) {
+    if !is_untried || state.are_backups_paused() || !decision::is_available(state, volume) {
         return None;
     }
     let mut next = scopes::switched(state, row);

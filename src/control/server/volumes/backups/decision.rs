@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{local, pause, scopes};
-use pannier_model::backup_policy::BackupPolicy;
+use super::{local, scopes};
 use pannier_model::backup_worker::Expectation;
 use pannier_model::node::NodeEventKind;
 use pannier_model::volume::{VolumeOperation, VolumeStatus};
@@ -63,7 +62,7 @@ impl Decision {
         match state.backup_block(volume, None).map(|block| row.guarded_policy(block, volume.create_time)) {
             Some(policy) if !row.is_scheduled || row.policy.as_ref() != Some(&policy) => {
                 let mut row = row.clone();
-                schedule(state, &mut row, policy, now);
+                row.schedule(policy, now);
                 Some(Step::Update(row))
             }
             None if row.is_scheduled => Some(Step::Update(Backups { is_scheduled: false, failure: None, ..row.clone() })),
@@ -103,7 +102,7 @@ impl Decision {
     }
 
     fn begin_if_due(&mut self, state: &State, row: &Backups, now: Timestamp) -> Option<Step> {
-        if row.run.is_some() {
+        if row.run.is_some() || state.are_backups_paused() {
             return None;
         }
         let due = next_backup(state, row, now)?;
@@ -169,17 +168,8 @@ pub(super) fn current_row(state: &State, subject: BackupSubject, now: Timestamp)
     let volume = state.volume(id)?;
     let Some(block) = state.backup_block(volume, None) else { return stored };
     let mut row = stored.unwrap_or_else(|| new_row(state, volume, now));
-    let policy = row.guarded_policy(block, volume.create_time);
-    schedule(state, &mut row, policy, now);
+    row.schedule(row.guarded_policy(block, volume.create_time), now);
     Some(row)
-}
-
-/// Lets the row follow a policy. A pause belongs to the target, so it also holds for the volumes that are newer than the recovery.
-pub(super) fn schedule(state: &State, row: &mut Backups, policy: Arc<BackupPolicy>, now: Timestamp) {
-    if !row.is_scheduled || row.target() != Some(&policy.target) {
-        row.is_paused = pause::is_paused(state, &policy.target);
-    }
-    row.schedule(policy, now);
 }
 
 pub(super) fn new_row(state: &State, volume: &Volume, now: Timestamp) -> Backups {

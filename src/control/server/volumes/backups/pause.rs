@@ -1,28 +1,20 @@
-//! A recovered cluster writes nothing to the backup targets of the lost one until it is told to take over.
+//! A recovered cluster takes no backups until it is told to take over.
 //!
 //! Otherwise the rehearsal of a recovery would prune the backups of the cluster in service, and its own would become the newest.
 
-use std::sync::Arc;
-
 use super::decision::{self, volume_of};
 use pannier_model::Volume;
-use pannier_model::backup_policy::BackupTarget;
-use pannier_model::volume_backup::Backups;
+use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_state::command::Request;
-use pannier_state::objects::AnyWrite;
+use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::{Command, State};
 use pannier_util::errors::OrLog as _;
 
-pub(super) fn is_paused(state: &State, target: &BackupTarget) -> bool {
-    state.objects::<Backups>().any(|row| row.is_paused && row.target() == Some(target))
-}
-
 /// Pauses the backups of `saved`, a state that replaces `current`. Returns whether that has changed it.
 ///
-/// A state of this cluster gets the pauses that hold now, because the takeover does not go back in time.
+/// A state of this cluster gets the pause that holds now, because the takeover does not go back in time.
 pub(crate) fn pause_backups(saved: &mut State, current: &State, is_own: bool) -> bool {
-    let paused: Vec<&BackupTarget> = current.objects::<Backups>().filter(|row| row.is_paused).filter_map(|row| row.target()).collect();
-    let writes = writes(saved, |target| !is_own || paused.contains(&target));
+    let writes = if is_own && !current.are_backups_paused() { resume_backups(saved) } else { pause(saved) };
     if writes.is_empty() {
         return false;
     }
@@ -30,23 +22,21 @@ pub(crate) fn pause_backups(saved: &mut State, current: &State, is_own: bool) ->
     true
 }
 
-/// The writes with which the cluster takes over all backups.
+/// The writes with which the cluster takes over the backups.
 pub(crate) fn resume_backups(state: &State) -> Vec<AnyWrite> {
-    writes(state, |_| false)
+    let Some(row) = state.object::<Backups>(&BackupSubject::Cluster).filter(|row| row.is_paused) else { return Vec::new() };
+    vec![Write::put(Backups { is_paused: false, ..Backups::clone(row) }).if_index(Some(row.modify_index)).into()]
 }
 
-fn writes(state: &State, pauses: impl Fn(&BackupTarget) -> bool) -> Vec<AnyWrite> {
-    let changed = |row: &&Arc<Backups>| row.target().is_some_and(&pauses) != row.is_paused;
-    let mut writes = Vec::new();
-    for stored in state.objects::<Backups>().filter(changed) {
-        let mut row = Backups { is_paused: !stored.is_paused, ..Backups::clone(stored) };
-        // A node would repeat the backup that was in progress when the state was saved.
-        if row.is_paused {
-            row.run = None;
-        }
-        let volume = volume_of(state, &row).map(|volume| Volume::clone(volume));
-        let time = volume.as_ref().map(|volume| volume.modify_time).unwrap_or_default();
-        writes.extend(decision::writes(state, row, volume, time));
+/// It also ends the backups that were in progress when the state was saved, because their nodes would repeat them.
+fn pause(state: &State) -> Vec<AnyWrite> {
+    let stored = state.object::<Backups>(&BackupSubject::Cluster);
+    let paused = stored.map_or_else(Backups::paused, |row| Backups { is_paused: true, run: None, ..Backups::clone(row) });
+    let mut writes = vec![Write::put(paused).into()];
+    for row in state.objects::<Backups>().filter(|row| row.run.is_some()) {
+        let Some(volume) = volume_of(state, row) else { continue };
+        let ended = Backups { run: None, ..Backups::clone(row) };
+        writes.extend(decision::writes(state, ended, Some(Volume::clone(volume)), volume.modify_time));
     }
     writes
 }

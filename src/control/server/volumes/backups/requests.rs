@@ -9,7 +9,7 @@ use crate::{Server, ServerError, request_id};
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, CLUSTER_REPOSITORY};
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups, PAUSED};
-use pannier_model::{NodeId, NodeStatus, Volume, VolumeId, local_snapshots};
+use pannier_model::{NodeId, NodeStatus, Text, Volume, VolumeId, local_snapshots};
 use pannier_state::backup_requests::{BackupsChanged, ChangeBackups, RestoreVolume};
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
@@ -52,7 +52,7 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
                 Box::pin(write(server, &state, Backups { starts_empty: true, ..row })).await?;
                 return Ok(BackupsChanged { subject, at });
             }
-            if row.is_paused {
+            if state.are_backups_paused() {
                 return Err(invalid(PAUSED));
             }
             // A script may start the backups of related volumes one by one.
@@ -69,7 +69,7 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
             }
             if confirms_retention && let Some(block) = decision::volume_of(&state, &row).and_then(|volume| state.backup_block(volume, None))
             {
-                decision::schedule(&state, &mut row, block, at);
+                row.schedule(block, at);
             }
             let related = together::related_rows(&state, &row, at);
             Box::pin(controller::begin(server, &state, row, related, verify, force, at)).await?;
@@ -161,9 +161,11 @@ fn schedule_cluster(
     mut given: BackupSecrets,
     now: Timestamp,
 ) -> Result<Backups, ServerError> {
-    let tag = || format!("cluster:{:032x}", random_u128()).into();
     let row = state.object::<Backups>(&BackupSubject::Cluster).map(|row| Backups::clone(row));
-    let mut row = row.unwrap_or_else(|| Backups::new(BackupSubject::Cluster, CLUSTER_REPOSITORY.into(), tag(), now));
+    let mut row = row.unwrap_or_else(|| Backups::new(BackupSubject::Cluster, CLUSTER_REPOSITORY.into(), Text::default(), now));
+    if row.tag.is_empty() {
+        row.tag = format!("cluster:{:032x}", random_u128()).into();
+    }
     let stored = secrets::of_cluster(server, &row).unwrap_or_default();
     if given.password.is_empty() {
         given.password.clone_from(&stored.password);
@@ -180,7 +182,7 @@ fn schedule_cluster(
     row.sealed_secrets = secrets::seal(server, &given)?;
     // A run with the earlier settings ends.
     row.run = None;
-    decision::schedule(state, &mut row, policy, now);
+    row.schedule(policy, now);
     Ok(row)
 }
 

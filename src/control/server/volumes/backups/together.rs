@@ -35,8 +35,7 @@ pub(super) fn related_rows(state: &State, row: &Backups, now: Timestamp) -> Vec<
         let Some(other_row) = current_row(state, BackupSubject::Volume(other.id), now) else { continue };
         let has_data = other.path().is_some() && !other.is_deleted() && !other_row.awaits_restore;
         let is_idle = other.operation.is_none() && other_row.run.is_none();
-        let is_alike =
-            other_row.is_scheduled && !other_row.is_paused && other_row.policy.as_ref().is_some_and(|its| can_share_pause(policy, its));
+        let is_alike = other_row.is_scheduled && other_row.policy.as_ref().is_some_and(|its| can_share_pause(policy, its));
         if has_data && is_idle && is_alike {
             candidates.push((other_row, usages(state, other)));
         }

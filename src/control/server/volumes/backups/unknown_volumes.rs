@@ -80,9 +80,23 @@ pub(in crate::volumes) async fn await_restore(server: &Server, state: &State, vo
             }
         },
     };
+    let problem = problem + &recovery_advice(state, volume).unwrap_or_default();
     let start_empty = format!("pannier volume backup{} -force {}", namespace_flag(&volume.namespace), volume.id.short());
     let reason = format!("{}, because {problem}. To start empty instead, run `{start_empty}`", Volume::STOPPED_AT_BACKUPS);
     Some(VolumeStatus::Failed { reason: reason.into() })
+}
+
+/// A deleted volume of the same name may be newer than its last backup.
+fn recovery_advice(state: &State, volume: &Volume) -> Option<String> {
+    let recoverable = state.volumes_named(&volume.namespace, &volume.name).filter(|other| other.is_recoverable());
+    let deleted = recoverable.max_by_key(|other| other.deleted_at)?;
+    let flag = namespace_flag(&volume.namespace);
+    Some(format!(
+        ". The deleted volume may have newer data: for that, stop the job, and run `pannier volume delete{flag} {}` and \
+         `pannier volume recover{flag} {}`",
+        volume.id.short(),
+        deleted.id.short()
+    ))
 }
 
 /// Whether backups of its name would be those of this volume. The nodes of a system job share a name, unless each is the box of a site.

@@ -97,7 +97,7 @@ pub fn build(
         let targets: Vec<_> = of_image.iter().map(|mount| mount.target.to_string_lossy()).collect();
         let end = if settings.keeps_root { "the allocation is replaced" } else { "the task restarts" };
         let fate = match settings.keeps_root && settings.keeps_volumes {
-            true => "data there is kept until the container is removed, but is not backed up".to_owned(),
+            true => "data there is kept, and is set aside when the container is removed, but is not backed up".to_owned(),
             false if context.has_lasting_volumes => "data there is set aside when the allocation is replaced".to_owned(),
             false => format!("data there is lost when {end}"),
         };
