@@ -15,6 +15,9 @@ use pannier_util::sync::lock;
 /// A release loses its place if it is not submitted again for this long, as after Ctrl-C.
 const PLACE_KEPT_FOR: Duration = Duration::from_secs(10);
 
+/// A release that has had its turn keeps its place for this long if others wait, so that its steps are placed before the next one asks.
+const PLACEMENT_TIME: Duration = Duration::from_secs(3);
+
 /// The waiting releases of each project, oldest first. Without it, an older commit could be deployed after a newer one.
 ///
 /// Only the leader's memory has it, because the callers keep their requests. A new leader orders them as they come again.
@@ -67,8 +70,11 @@ impl ReleaseQueues {
     }
 
     pub(super) fn leave(&self, key: &JobKey, ticket: Option<u64>) {
-        if let Some(queue) = lock(&self.0).get_mut(key) {
-            queue.retain(|place| Some(place.ticket) != ticket);
+        let mut queues = lock(&self.0);
+        let Some(queue) = queues.get_mut(key) else { return };
+        let kept_for = if queue.len() > 1 { PLACEMENT_TIME } else { Duration::ZERO };
+        if let Some(place) = queue.iter_mut().find(|place| Some(place.ticket) == ticket) {
+            place.expires_at = Instant::now() + kept_for;
         }
     }
 }
@@ -96,6 +102,8 @@ mod tests {
         assert_eq!(first(), Some(Some(1)));
         assert!(queues.is_first(&JobKey::new("default", "blog"), None));
         queues.leave(&key, Some(1));
+        assert!(!queues.is_first(&key, Some(2)));
+        tokio::time::advance(PLACEMENT_TIME).await;
         assert_eq!(first(), Some(Some(2)));
 
         tokio::time::advance(PLACE_KEPT_FOR / 2).await;
