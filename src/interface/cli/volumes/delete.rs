@@ -1,5 +1,7 @@
 //! `volume delete` and `volume recover`.
 
+use std::time::Duration;
+
 use anyhow::bail;
 use clap::Args;
 
@@ -9,10 +11,14 @@ use crate::exit::{Exit, Outcome};
 use crate::output::print;
 use crate::progress::short;
 use crate::stdin;
-use pannier_client::VolumeQuery;
+use pannier_client::{Client, VolumeQuery};
 use pannier_wire::types::status::NodeStatus;
 
 const DELETED: VolumeQuery<'static> = VolumeQuery { node_id: "", node_pool: "", job: "", is_deleted: true };
+
+/// The purge of a large volume goes on after the command.
+const PURGE_PATIENCE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Delete a volume. Its data can be recovered for a day
 #[derive(Args)]
@@ -77,8 +83,18 @@ impl DeleteArgs {
             }
         }
         client.in_namespace(&volume.namespace).delete_volume(&volume.id, self.force, self.purge).await?;
+        if self.purge && !may_be_away {
+            let _ = tokio::time::timeout(PURGE_PATIENCE, until_purged(&client, &volume.id)).await;
+        }
         print(&format!("Deleted volume {}. {fate}", volume.name))?;
         Ok(Exit::Ok)
+    }
+}
+
+/// Until then, the volume's space and its name at a plugin are not free.
+async fn until_purged(client: &Client, id: &str) {
+    while client.list_volumes(&DELETED).await.is_ok_and(|deleted| deleted.iter().any(|volume| volume.id == id)) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
