@@ -199,6 +199,9 @@ impl Run {
         ledger.wait_for_writes_with(|| {
             if ledger.list("/v1/volumes/copies").iter().any(|copy| copy["State"] == "newest") {
                 self.command(&["volume", "adopt", "rows"]);
+            } else if ledger.volume()["Problem"].to_string().contains("To start empty instead") {
+                // The operator has purged the data, and does not want its backups either.
+                self.command(&["volume", "backup", "-force", "rows"]);
             } else if ledger.volume().is_null() {
                 let deleted = ledger.list("/v1/volumes?deleted=true").into_iter().filter(|row| row["RecoverableUntil"].is_string());
                 let path = |row: &serde_json::Value| std::path::PathBuf::from(text(&row["HostPath"]));
