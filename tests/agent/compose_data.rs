@@ -476,3 +476,37 @@ fn a_missing_disk_does_not_become_an_empty_directory() {
         assert!(!path.exists(), "{name}");
     }
 }
+
+#[test]
+fn the_updates_of_a_job_leave_the_largest_and_the_newest_volume_and_no_more_than_fits_into_its_disk() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let agent = &project.agent;
+    let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}}}));
+    let release = |name: &str, mebibytes: u32| {
+        let script = format!("busybox dd if=/dev/zero of=/data/{name} bs=1M count={mebibytes}; echo written; exec sleep 600");
+        let config = json!({"image": image, "network_mode": "none", "command": "sh", "args": ["-c", script]});
+        let logs = json!({"MaxFiles": 1, "MaxFileSizeMB": 1});
+        let task = json!({"Name": "db", "Driver": "docker", "KillSignal": "SIGKILL", "Config": config, "LogConfig": logs});
+        let group = json!({"Name": "db", "Tasks": [task], "EphemeralDisk": {"SizeMB": 12}, "Update": {"MinHealthyTime": 0}});
+        project.write("job.json", &json!({"Job": {"ID": "wiki", "TaskGroups": [group]}}).to_string());
+        agent.cli_ok(&["job", "run", "-json", &project.path("job.json").display().to_string()]);
+        let allocations = agent.get("/v1/job/wiki/allocations");
+        let running = allocations.as_array().and_then(|all| all.iter().find(|row| row["DesiredStatus"] == "run")).expect("an instance");
+        let id = running["ID"].as_str().expect("an id");
+        agent.wait("the write", || agent.cli_ok(&["alloc", "logs", id]).contains("written"));
+    };
+    for (name, mebibytes) in [("small", 3), ("largest", 5), ("older", 3), ("newer", 3), ("newest", 3), ("running", 3)] {
+        release(name, mebibytes);
+    }
+    let kept_files = || {
+        let copies = agent.get("/v1/volumes/copies").as_array().cloned().expect("a list");
+        let files = copies.iter().flat_map(|copy| fs::read_dir(copy["Path"].as_str().expect("a path")).into_iter().flatten().flatten());
+        let mut names: Vec<_> = files.map(|file| file.file_name()).collect();
+        names.sort();
+        names
+    };
+    agent.wait("three copies", || kept_files() == ["largest", "newer", "newest"]);
+}

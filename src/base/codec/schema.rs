@@ -254,6 +254,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Volume", "standby", 14),
     ("Volume", "is_replaceable", 18),
     ("Volume", "site", 18),
+    ("Volume", "has_earlier_backups", 19),
     ("ConditionKind", "SiteWaiting", 18),
     ("ProjectChange", "steps_checked_at", 18),
     ("VolumeMove", "into_images", 14),

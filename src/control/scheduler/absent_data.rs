@@ -78,7 +78,7 @@ pub fn withhold(context: &Context<'_>, same_node: Option<&SameNode>, reconciled:
     let together = reconciled.iter().filter(|own| !own.group.any_node);
     let of_job = together.flat_map(|own| &own.changes.places).find_map(|place| AbsentData::of(context, place));
     for Reconciled { group, profile, changes } in reconciled {
-        let rule = same_node.filter(|_| !group.any_node);
+        let rule = if group.any_node { None } else { same_node };
         let awaited = |place: &Instance| match rule {
             None => AbsentData::of(context, place),
             // The first placement would take the whole job to another node.

@@ -29,7 +29,10 @@ pub fn begin(world: &mut World, task: &Task) {
 /// A sticky disk is not checked: a replacement gets it only if that is possible.
 fn check_start(world: &World, task: &Task, directory: &Path) -> Option<Violation> {
     let is_earlier = |other: &Task| other.own_files.is_some() && (other.app, other.instance) == (task.app, task.instance);
-    let number = world.tasks.iter().rposition(is_earlier).filter(|_| world.app(task.app).has(Feature::ImageVolume))?;
+    if !world.app(task.app).has(Feature::ImageVolume) {
+        return None;
+    }
+    let number = world.tasks.iter().rposition(is_earlier)?;
     let previous = &world.tasks[number];
     if directory.join(file_name(number)).exists() || is_excused(world, previous) {
         return None;

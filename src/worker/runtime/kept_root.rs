@@ -13,11 +13,16 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::driver::TaskContext;
+use crate::launch::LaunchKind;
+use crate::shim::plan::{PLAN_FILE, ShimPlan};
+use crate::shim::record;
 use pannier_files::file_stream::Layers;
 use pannier_isolation::plan::{IsolationPlan, MountKind, MountPlan, RootPlan};
 
 /// In the run directory: the files that the container has written.
 pub(crate) const UPPER: &str = "upper";
+/// In the run directory: how the name of an anonymous volume begins that lasts for one start.
+pub(crate) const TEMPORARY_VOLUME: &str = "volume-";
 /// In the run directory: the path to which they move when the task has ended.
 const DESTINATION: &str = "kept-root";
 
@@ -49,9 +54,33 @@ pub fn pass_on_volumes(from: &Path, to: &Path) -> io::Result<()> {
 
 /// The directory for the anonymous volume at `target`. It stays in place between starts.
 pub(crate) fn volume(context: &TaskContext, target: &Path) -> io::Result<PathBuf> {
-    let volumes = volumes(&context.alloc_dir).join(&context.task);
+    volume_of_task(&context.alloc_dir, &context.task, target)
+}
+
+fn volume_of_task(alloc_dir: &Path, task: &str, target: &Path) -> io::Result<PathBuf> {
+    let volumes = volumes(alloc_dir).join(task);
     DirBuilder::new().recursive(true).mode(0o700).create(&volumes)?;
     Ok(volumes.join(target.to_string_lossy().replace('%', "%25").replace('/', "%2F")))
+}
+
+/// Moves the anonymous volumes of a service's container out of its run directory, where 0.18 has put them. The container may be running:
+/// a mount follows its directory. Safe to repeat. Blocks.
+pub fn rescue_volumes(run_dir: &Path, alloc_dir: &Path, task: &str) -> io::Result<()> {
+    let is_volume = |entry: &fs::DirEntry| entry.file_name().as_bytes().starts_with(TEMPORARY_VOLUME.as_bytes());
+    for entry in fs::read_dir(run_dir).into_iter().flatten().flatten().filter(is_volume) {
+        if let Some(target) = target_of(run_dir, &fs::canonicalize(entry.path())?) {
+            fs::rename(entry.path(), volume_of_task(alloc_dir, task, &target)?)?;
+        }
+    }
+    Ok(())
+}
+
+/// The path at which the container of the run directory has mounted `directory`.
+fn target_of(run_dir: &Path, directory: &Path) -> Option<PathBuf> {
+    let plan: ShimPlan = record::read(run_dir, PLAN_FILE).ok()??;
+    let LaunchKind::Process(process) = plan.launch.kind else { return None };
+    let is_mounted = |mount: &MountPlan| matches!(&mount.kind, MountKind::Plain { source, .. } if source == directory);
+    process.isolation?.mounts.into_iter().find(is_mounted).map(|mount| mount.destination)
 }
 
 /// The writable layer of a task between two starts. It contains no volume.

@@ -74,6 +74,9 @@ pub struct Volume {
     /// The site that owns it. The metadata of its node never takes it to another one.
     #[serde(default)]
     pub site: Option<Text>,
+    /// The leader has found backups of its name, or cannot rule them out, and has therefore recorded a failure.
+    #[serde(default)]
+    pub has_earlier_backups: bool,
 }
 
 /// What the volume's node has reported.
@@ -149,9 +152,6 @@ pub struct VolumeClaim {
 }
 
 impl Volume {
-    /// How the reason begins for which [`Self::is_stopped_at_backups`] holds.
-    pub const STOPPED_AT_BACKUPS: &str = "it does not start empty";
-
     /// A pending volume of the plugin `mkdir`, without a capacity.
     pub fn new(id: VolumeId, namespace: Text, name: Text, node: NodeId, now: Timestamp) -> Self {
         Self {
@@ -183,6 +183,7 @@ impl Volume {
             standby: None,
             is_replaceable: false,
             site: None,
+            has_earlier_backups: false,
         }
     }
 
@@ -222,7 +223,7 @@ impl Volume {
 
     /// Whether the new volume waits because its target has backups of its name.
     pub fn is_stopped_at_backups(&self) -> bool {
-        matches!(&self.status, VolumeStatus::Failed { reason } if reason.starts_with(Self::STOPPED_AT_BACKUPS))
+        self.has_earlier_backups && matches!(self.status, VolumeStatus::Failed { .. })
     }
 
     /// The directory on its node, once that has reported it.

@@ -114,8 +114,9 @@ impl DerivedRoutes {
             hasher.write_u64(job.hash);
         }
         let mut last = maintenance_routes(state);
-        let stopped = self.stopped.values().flatten().filter(|_| self.closes_stopped);
-        last.extend(stopped.filter_map(|route| closed_route(route, &all)));
+        if self.closes_stopped {
+            last.extend(self.stopped.values().flatten().filter_map(|route| closed_route(route, &all)));
+        }
         remove_api_hosts(&mut last, api_hosts);
         last.extend(api_route(api_hosts));
         last.hash(&mut hasher);

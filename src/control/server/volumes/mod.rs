@@ -68,14 +68,15 @@ impl Server {
             }
             VolumeReport::Status { id, modify_index, status } => {
                 let Some(volume) = own(id).filter(|volume| volume.modify_index == modify_index) else { return Ok(()) };
-                let status = match self.postponement(&state, volume) {
-                    Some(postponed) => postponed,
-                    None => Box::pin(backups::await_restore(self, &state, volume)).await.unwrap_or(status),
-                };
+                let postponed = self.postponement(&state, volume);
+                let awaiting = if postponed.is_some() { None } else { Box::pin(backups::await_restore(self, &state, volume)).await };
+                let has_earlier_backups = awaiting.is_some();
+                let status = postponed.or(awaiting).unwrap_or(status);
                 if status == volume.status || state.volume_conflict(volume).is_some() {
                     return Ok(());
                 }
-                Write::put(Volume { status, modify_time: Timestamp::now(), ..Volume::clone(volume) }).if_index(Some(modify_index)).into()
+                let changed = Volume { status, has_earlier_backups, modify_time: Timestamp::now(), ..Volume::clone(volume) };
+                Write::put(changed).if_index(Some(modify_index)).into()
             }
             VolumeReport::Purged(id) => {
                 let Some(volume) = own(id).filter(|volume| volume.operation == Some(VolumeOperation::Purge)) else { return Ok(()) };

@@ -26,9 +26,13 @@ pub(super) enum Unenforceable {
 
 /// `is_on`: whether the cluster network is. A job can always be stopped.
 pub(super) fn check(state: &State, job: &Job, is_on: bool) -> Result<(), Unenforceable> {
-    for group in job.groups.iter().filter(|_| !job.stop) {
+    if job.stop {
+        return Ok(());
+    }
+    for group in &job.groups {
         if let Some(service) = group.all_services().find(|service| service.allow.is_some()) {
-            let (name, service) = (group.name.clone(), service.name.clone());
+            let name = group.name.clone();
+            let service = service.name.clone();
             if !group.may_have_cluster_address() {
                 return Err(Unenforceable::NoClusterAddress { group: name, service });
             }
@@ -42,8 +46,7 @@ pub(super) fn check(state: &State, job: &Job, is_on: bool) -> Result<(), Unenfor
             for node in state.nodes() {
                 let Some(reason) = node.why_unfiltered(port) else { continue };
                 if !suitable_nodes(job, group, &mut std::iter::once(&**node)).is_empty() {
-                    let (group, port, node) = (group.name.clone(), port.label.clone(), node.name.clone());
-                    return Err(Unenforceable::OpenPort { group, port, node, reason: reason.to_owned() });
+                    return Err(Unenforceable::OpenPort { group: group.name.clone(), port: port.label.clone(), node: node.name.clone(), reason: reason.to_owned() });
                 }
             }
         }

@@ -89,7 +89,7 @@ impl VisibleState {
             policy: policy.map(pannier_jobspec::json::backup::to_api),
             repository: policy.map(|policy| policy.target.location(&row.repository)).unwrap_or_default(),
             generated_password_variable: generated.unwrap_or_default(),
-            next_time: row.next_backup(Timestamp::now()).filter(|_| !paused).map_or(0, |time| time.0),
+            next_time: if paused { 0 } else { row.next_backup(Timestamp::now()).map_or(0, |time| time.0) },
             backups,
             error: row.failure.as_ref().map(|failure| failure.message.to_string()).unwrap_or_default(),
             verify_time: row.verification.as_ref().map_or(0, |verification| verification.at.0),

@@ -62,7 +62,9 @@ pub fn summary(all: &[BackupStatus], reminder: Reminder, style: Style) -> String
         let title = status.title();
         let name = if status.name.is_empty() { "(cluster state)" } else { &title };
         table.row([name.into(), age(status).into(), time::at(status.next_time).into(), condition(status)]);
-        notes.extend(status.problem().filter(|_| !status.paused).map(|problem| printable(&format!("{name}: {problem}"))));
+        if !status.paused {
+            notes.extend(status.problem().map(|problem| printable(&format!("{name}: {problem}"))));
+        }
         notes.extend(status.left_copy_note().map(|note| printable(&format!("{name}: {note}"))));
         if status.pending_retention.is_some() {
             notes.push(printable(&format!("{name}: a lower retention is not confirmed: see `pannier volume backups VOLUME`")));

@@ -21,7 +21,8 @@ pub struct ResumeArgs {
 impl ResumeArgs {
     pub async fn run(self) -> Outcome {
         let all = self.connection.open()?.client.resume_ingress_addresses().await?;
-        let (addresses, zones) = (all.floating.len(), all.zones.len());
+        let addresses = all.floating.len();
+        let zones = all.zones.len();
         print(&format!("The cluster takes its backups, and keeps {addresses} floating addresses and the records in {zones} zones."))?;
         Ok(Exit::Ok)
     }

@@ -141,7 +141,7 @@ impl AllocNetworks {
                 shared: SharedNetworks::default(),
                 public_only: PublicOnlyNetworks::new(followed),
                 protected: ProtectedPorts::new(&config.bridge, why_unfiltered.is_none()),
-                why_unfiltered: why_unfiltered.filter(|_| config.host.has_processes()),
+                why_unfiltered: if config.host.has_processes() { why_unfiltered } else { None },
                 problem: ArcSwapOption::empty(),
                 closed_ports: ArcSwap::from_pointee(Vec::new()),
                 closed_task_ports: ArcSwap::from_pointee(Vec::new()),

@@ -29,7 +29,7 @@ pub fn of(allocation: &Allocation, group: &TaskGroup) -> BTreeSet<u16> {
 
 impl ProtectedPorts {
     pub fn new(config: &NetworkConfig, can_filter: bool) -> Self {
-        let filter = PortFilter::new(config).filter(|_| can_filter);
+        let filter = if can_filter { PortFilter::new(config) } else { None };
         Self { filter: filter.map(|filter| Arc::new(Mutex::new(filter))), wanted: watch::Sender::default() }
     }
 

@@ -1,6 +1,7 @@
 //! Finds the files that an ended allocation leaves behind: a written `VOLUME` of an image, and a sticky disk that no successor has taken.
 //!
 //! They may be the only copy of a database. So each directory becomes an unused copy of a volume, which stays until it is discarded.
+//! Only the `VOLUME` of a job file, which no instance expects to find again, has a limited number of copies.
 //! All functions block.
 
 use std::fs::{self, DirBuilder};
@@ -28,7 +29,7 @@ const EARLIER_DIRECTORY: &str = "lost-volumes";
 /// A replacement that fails within this time belongs to a crash loop.
 const SHORT_LIFE: Duration = Duration::from_secs(5 * 60);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     ImageVolume,
     StickyDisk,
@@ -41,6 +42,7 @@ struct Part {
     task: Option<String>,
     /// How the task knows it.
     label: String,
+    kind: Kind,
 }
 
 impl Kind {
@@ -130,18 +132,28 @@ fn is_in_crash_loop(view: &AllocView) -> bool {
 }
 
 fn set_aside(shared: &Shared, id: AllocId, assignment: Option<&Assignment>, parts: Vec<Part>) -> io::Result<()> {
-    for Part { path, task, label } in parts {
-        let origin = assignment.map(|assignment| Origin { assignment, task: task.as_deref(), label: &label });
+    for Part { path, task, label, kind } in parts {
+        let origin =
+            assignment.map(|assignment| Origin { assignment, task: task.as_deref(), label: &label, max_bytes: room(assignment, kind) });
         set_aside::keep(shared, id, &path, origin)?;
     }
     Ok(())
+}
+
+/// See [`Origin::max_bytes`].
+fn room(assignment: &Assignment, kind: Kind) -> Option<u64> {
+    if kind == Kind::StickyDisk || are_kept(assignment) {
+        return None;
+    }
+    let group = assignment.job.group(&assignment.allocation.group)?;
+    Some(group.ephemeral_disk.size.0 << 20)
 }
 
 fn volume_parts(volumes: &Path) -> Vec<Part> {
     let mut parts = Vec::new();
     for (task, directory) in subdirectories(volumes) {
         for name in written::with_data(&directory) {
-            parts.push(Part { path: directory.join(&name), task: Some(task.clone()), label: written::target_of(&name) });
+            parts.push(Part { path: directory.join(&name), task: Some(task.clone()), label: written::target_of(&name), kind: Kind::ImageVolume });
         }
     }
     parts
@@ -160,7 +172,7 @@ fn disk_parts(dirs: &AllocDir, ignored: &[PathBuf]) -> io::Result<Vec<Part>> {
             let is_directory = |part: &Path| fs::symlink_metadata(directory.join(part)).is_ok_and(|found| found.is_dir());
             let path = directory.join(relative);
             if is_kept && Path::new(relative).ancestors().all(is_directory) && has_files_except(&path, ignored)? {
-                parts.push(Part { path, task: task.clone(), label: label.to_owned() });
+                parts.push(Part { path, task: task.clone(), label: label.to_owned(), kind: Kind::StickyDisk });
             }
         }
     }

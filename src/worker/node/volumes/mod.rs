@@ -23,6 +23,7 @@ mod records;
 mod rescue;
 pub(crate) mod set_aside;
 mod standby;
+mod surplus_copies;
 mod upkeep;
 mod verify;
 mod writers;

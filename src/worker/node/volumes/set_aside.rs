@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::surplus_copies;
 use crate::shared::Shared;
 use pannier_model::volume::{MAX_NAME_LENGTH, VolumeCreator, VolumeStatus};
 use pannier_model::volume_copy::CopyRecord;
@@ -20,6 +21,8 @@ pub struct Origin<'a> {
     /// `None`: the tasks share it.
     pub task: Option<&'a str>,
     pub label: &'a str,
+    /// The room for the copies that all allocations of the instance leave of this directory. `None`: all stay.
+    pub max_bytes: Option<u64>,
 }
 
 impl Origin<'_> {
@@ -56,8 +59,9 @@ pub fn keep(shared: &Shared, allocation: AllocId, directory: &Path, origin: Opti
     let id = VolumeId::random_for(allocation);
     let path = store.path(id, 0);
     store.make_root().map_err(io::Error::other)?;
-    if let Some(origin) = origin {
-        shared.volumes.records.write(0, origin.record(id, &path))?;
+    let record = origin.map(|origin| origin.record(id, &path));
+    if let Some(record) = &record {
+        shared.volumes.records.write(0, record.clone())?;
     }
     if let Err(error) = store.take_in(id, directory, &allocation.to_string()) {
         if store.copies(id).is_empty() {
@@ -66,6 +70,12 @@ pub fn keep(shared: &Shared, allocation: AllocId, directory: &Path, origin: Opti
         return Err(io::Error::other(error));
     }
     tracing::info!(alloc = %allocation, path = %path.display(), "the files of an ended allocation are set aside");
+    if let Some(record) = record
+        && let Some(max_bytes) = origin.and_then(|origin| origin.max_bytes)
+        && let Err(error) = surplus_copies::remove(shared, &record.volume, max_bytes)
+    {
+        tracing::warn!(name = %record.volume.name, %error, "cannot delete an earlier copy of an image's VOLUME");
+    }
     shared.volumes.copies_changed.notify_one();
     Ok(())
 }

@@ -89,7 +89,9 @@ pub(super) fn check_backup(server: &Server, namespace: &str, row: &Backups) -> R
     if !is_generated || may_use_generated_password(row) {
         return Ok(());
     }
-    let (flag, variable, generated) = (namespace_flag(namespace), &run.policy.variable, run.policy.generated_variable());
+    let flag = namespace_flag(namespace);
+    let variable = &run.policy.variable;
+    let generated = run.policy.generated_variable();
     Err(format!(
         "the password was generated, so nobody may have it when the cluster is lost. Read it with `pannier var get{flag} {generated}`, \
          keep it outside of the cluster, and store it with `pannier var put{flag} -merge {variable} password=PASSWORD`"

@@ -56,7 +56,8 @@ pub(in crate::volumes) async fn await_restore(server: &Server, state: &State, vo
     }
     let recovered_at = state.object::<Backups>(&BackupSubject::Cluster).and_then(|row| row.restored_at);
     let needs_answer = volume.is_stopped_at_backups() || recovered_at.is_some_and(|at| volume.create_time <= at + GUARDED_FOR);
-    let (target, variable) = (policy.target.text(), &policy.variable);
+    let target = policy.target.text();
+    let variable = &policy.variable;
     let problem = match newest_backup(server, state, volume, &policy, needs_answer).await {
         Ok(Poll::Ready(None)) => return None,
         Ok(Poll::Ready(Some(Newest { repository, .. }))) => {
@@ -82,7 +83,7 @@ pub(in crate::volumes) async fn await_restore(server: &Server, state: &State, vo
     };
     let problem = problem + &recovery_advice(state, volume).unwrap_or_default();
     let start_empty = format!("pannier volume backup{} -force {}", namespace_flag(&volume.namespace), volume.id.short());
-    let reason = format!("{}, because {problem}. To start empty instead, run `{start_empty}`", Volume::STOPPED_AT_BACKUPS);
+    let reason = format!("it does not start empty, because {problem}. To start empty instead, run `{start_empty}`");
     Some(VolumeStatus::Failed { reason: reason.into() })
 }
 

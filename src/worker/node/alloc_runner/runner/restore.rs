@@ -23,6 +23,7 @@ use crate::task_runner::{EventCause, KillReason, TaskInput, TaskMachine, TaskRec
 use pannier_model::{AllocClientStatus, TaskRunState, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::Recovered;
+use pannier_runtime::kept_root;
 use pannier_runtime::shim::identity::boot_id;
 use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
 use pannier_util::clock::SteadyClock;
@@ -69,10 +70,25 @@ impl AllocRunner {
         }
     }
 
+    /// The recovery of a task may remove its run directory, so this comes first.
+    fn rescue_volumes(&self) {
+        if self.group().is_none_or(|group| self.assignment.job.runs_to_end(group)) {
+            return;
+        }
+        for (task, slot) in &self.tasks.slots {
+            if let Some(run_dir) = slot.run_dir()
+                && let Err(error) = kept_root::rescue_volumes(run_dir, self.dirs.root(), task)
+            {
+                tracing::warn!(%task, ?run_dir, %error, "cannot keep the VOLUME of a container from before the upgrade");
+            }
+        }
+    }
+
     /// A runner for a journalled allocation; finds out what became of its tasks.
     pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation, boot: Boot) -> (Self, AllocRunnerHandle) {
         let (mut runner, handle) = Self::build(shared, entry);
         runner.restore_stop();
+        runner.rescue_volumes();
         let found = {
             let runtime = &runner.shared.runtime;
             let slots = runner.tasks.slots.iter();

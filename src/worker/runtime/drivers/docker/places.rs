@@ -63,7 +63,7 @@ pub fn mounts(
                     Some(name) => return Err(format!("cannot mount the volume {name:?}: {VOLUMES_ARE_OFF}")),
                     None if keeps_volumes => kept_root::volume(context, &mount.target)
                         .map_err(|error| format!("cannot make the volume at {}: {error}", mount.target.display()))?,
-                    None => context.run_dir.join(format!("volume-{index}")),
+                    None => context.run_dir.join(format!("{}{index}", kept_root::TEMPORARY_VOLUME)),
                 };
                 fs::create_dir_all(&volume).map_err(|error| format!("cannot make the volume {}: {error}", volume.display()))?;
                 MountKind::Plain { source: within(&volume, subpath, true)?, propagation: Default::default(), copy: *copy }
