@@ -3,6 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 
+use pannier_kit::TestAgent;
 use pannier_kit::containers::can_run;
 use serde_json::{Value, json};
 
@@ -509,4 +510,36 @@ fn the_updates_of_a_job_leave_the_largest_and_the_newest_volume_and_no_more_than
         names
     };
     agent.wait("three copies", || kept_files() == ["largest", "newer", "newest"]);
+}
+
+#[test]
+fn the_volume_of_a_container_from_the_previous_release_is_set_aside() {
+    let Some(release) = std::env::var_os("PANNIER_RELEASE") else {
+        return pannier::util::skipped::skipped("a container of the previous release: `scripts/test --from COMMIT` builds that");
+    };
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let mut project = Project::with(|| TestAgent::new(&[]));
+    project.agent.link = Some(release.into());
+    project.agent.launch();
+    let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}}}));
+    let config = json!({"image": image, "network_mode": "none", "command": "sleep", "args": ["600"]});
+    let task = json!({"Name": "db", "Driver": "docker", "KillSignal": "SIGKILL", "Config": config});
+    project.agent.put("/v1/jobs", &json!({"Job": {"ID": "wiki", "TaskGroups": [{"Name": "db", "Tasks": [task]}]}}));
+    project.agent.wait_count("wiki", "running", 1);
+    let write = |agent: &TestAgent, row: &str| {
+        let script = format!("echo {row} >> /data/rows");
+        agent.cli_ok(&["alloc", "exec", "-job", "wiki", "sh", "-c", &script]);
+    };
+    write(&project.agent, "before");
+
+    project.agent.kill_agent();
+    project.agent.link = None;
+    project.agent.launch();
+    write(&project.agent, "after");
+    project.agent.cli_ok(&["job", "stop", "wiki"]);
+    let copy = copies(&project, 1).remove(0);
+    assert_eq!(copy["Name"], "wiki.db.0.data");
+    assert_eq!(fs::read_to_string(format!("{}/rows", copy["Path"].as_str().expect("a path"))).expect("the file"), "before\nafter\n");
 }

@@ -2,6 +2,7 @@
 //!
 //! `scripts/test --from COMMIT` builds an earlier release and names it in `PANNIER_RELEASE`.
 
+mod returning_box;
 mod writers;
 
 use std::fs;
@@ -10,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use pannier_kit::cluster::{Cluster, Load};
-use serde_json::json;
 
 use writers::Writers;
 
@@ -21,24 +21,16 @@ const NODES: [&str; 2] = ["c1", "c2"];
 const ORDER: [&str; 5] = ["c1", "s1", "s2", "s3", "c2"];
 
 #[test]
-fn a_cluster_of_an_earlier_release_is_upgraded_one_agent_at_a_time() {
+fn a_cluster_of_the_previous_release_is_upgraded_one_agent_at_a_time() {
     let Some(release) = std::env::var_os("PANNIER_RELEASE").map(PathBuf::from) else {
-        return pannier::util::skipped::skipped("an upgrade from an earlier release: `scripts/test --from COMMIT` builds it");
+        return pannier::util::skipped::skipped("an upgrade from the previous release: `scripts/test --from COMMIT` builds it");
     };
     let Some(mut cluster) = Cluster::new("mixed", &ORDER) else { return };
-    // Nodes of early releases send about one heartbeat per ttl, and each leader has to get some.
-    cluster.configure("server {\n min_heartbeat_ttl = \"2s\"\n heartbeat_grace = \"18s\"\n}");
     ORDER.iter().for_each(|name| cluster.use_binary(name, Some(release.clone())));
     cluster.form();
     cluster.join_clients(&["c1", "c2"]);
-    let is_message_new = !keeps_drain_messages(&cluster);
-    // `scripts/internal/build-release` names the directory after the commit.
-    assert!(is_message_new || !release.to_string_lossy().contains("/ef82540"), "the agents do not run the first release");
     run_on_each_node(&mut cluster);
-    // The first release has no `operator upgrade`.
-    if !release.to_string_lossy().contains("/ef82540") {
-        assert_dry_run_lists_steps(&cluster);
-    }
+    assert_dry_run_lists_steps(&cluster);
     let writers = Writers::start(&mut cluster);
     let tasks = NODES.map(|node| cluster.agent(node).task_pids());
 
@@ -63,11 +55,6 @@ fn a_cluster_of_an_earlier_release_is_upgraded_one_agent_at_a_time() {
         if let Some(writers) = &writers {
             writers.check(&mut cluster);
         }
-        if name == "s2" && is_message_new {
-            lead(&mut cluster, "s1");
-            let (_, rejection) = drain(&cluster, &cluster.node_id("c1"));
-            assert!(rejection.contains("\"s3\" may not understand") && rejection.contains("upgrade it first"), "{rejection}");
-        }
     }
     assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
     let mut jobs = vec![("first", 2), ("second", 2)];
@@ -75,23 +62,18 @@ fn a_cluster_of_an_earlier_release_is_upgraded_one_agent_at_a_time() {
         jobs.extend(Writers::JOBS);
     }
     cluster.verify(&acknowledged, &jobs);
-
-    // What the first release did not know.
-    let node = cluster.node_id("c1");
-    assert_eq!(drain(&cluster, &node).0, 200);
     SERVERS.iter().for_each(|server| cluster.kill(server));
     SERVERS.iter().for_each(|server| cluster.start(server));
-    let output = cluster.get(&format!("/v1/node/{node}"));
-    assert_eq!(output["LastDrain"]["Meta"]["message"], "new disk", "{output}");
+    cluster.verify(&acknowledged, &jobs);
 }
 
-/// The command of this build asks the servers of an earlier release, which have no standby.
+/// The command of this build asks the servers of the previous release, which have no project.
 fn assert_dry_run_lists_steps(cluster: &Cluster) {
     let arguments = ["operator", "upgrade", "-dry-run", "/bin/true"];
     let output = cluster.agent("s1").within(pannier_kit::program()).args(arguments).output().expect("the command runs");
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("pannier acl restrict-local"), "{output:?}");
-    assert!(!text.contains("Standby:"), "{output:?}");
+    assert!(text.contains("pannier operator resume"), "{output:?}");
+    assert!(!text.contains("Compose:"), "{output:?}");
 }
 
 /// The processes of two jobs, each on a node of its own.
@@ -113,7 +95,7 @@ fn run_only_on(cluster: &mut Cluster, node: &str, run: impl FnOnce(&mut Cluster)
     cluster.cli("s1", &["node", "eligibility", "-enable", &other]);
 }
 
-/// Repeats the request, because a leader of an earlier release does not wait for a server that is still starting.
+/// Repeats the request, because a server may still be starting.
 fn lead(cluster: &mut Cluster, server: &str) {
     cluster.wait(&format!("{server} to lead"), |cluster| {
         let leads = cluster.leader() == server;
@@ -123,20 +105,6 @@ fn lead(cluster: &mut Cluster, server: &str) {
         }
         leads
     });
-}
-
-/// Tries it with the node `c2`, which must have no tasks yet.
-fn keeps_drain_messages(cluster: &Cluster) -> bool {
-    let node = cluster.node_id("c2");
-    assert_eq!(drain(cluster, &node).0, 200);
-    cluster.cli("s1", &["node", "drain", "-disable", &node]);
-    cluster.get(&format!("/v1/node/{node}"))["LastDrain"]["Meta"]["message"].is_string()
-}
-
-/// With a message, which the first release dropped.
-fn drain(cluster: &Cluster, node: &str) -> (u16, String) {
-    let request = json!({ "DrainSpec": { "Deadline": 0 }, "Meta": { "message": "new disk" } });
-    cluster.agent("s1").request("PUT", &format!("/v1/node/{node}/drain"), Some(&request))
 }
 
 #[test]
@@ -354,9 +322,16 @@ fn install(cluster: &mut Cluster, program: &Path) {
 
 /// The program of a release that does not know a name which the agents use.
 fn with_another_name(program: &[u8], name: &[u8]) -> Vec<u8> {
+    with_replacement(program, name, &name.to_ascii_uppercase())
+}
+
+/// Both texts have the same length.
+fn with_replacement(program: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
     // A loop in this unoptimised crate would take minutes on a busy machine.
-    let places: Vec<usize> = memchr::memmem::find_iter(program, name).collect();
+    let places: Vec<usize> = memchr::memmem::find_iter(program, old).collect();
     let mut program = program.to_vec();
-    places.iter().for_each(|at| program[*at].make_ascii_uppercase());
+    for at in places {
+        program[at..at + old.len()].copy_from_slice(new);
+    }
     program
 }

@@ -10,12 +10,12 @@ use futures_util::future::BoxFuture;
 use crate::cluster::messages::REACHED;
 use crate::cluster::rotation;
 use pannier_api::audit::AuditFilter;
-use pannier_api::handles::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
+use pannier_api::handles::{ClusterHandle, ClusterHealth, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
 use pannier_auth::{Secret, new_join_token};
 use pannier_front::Auditor;
 use pannier_model::autopilot::AutopilotConfig;
-use pannier_model::security::{Access, ApiToken, Identity, Role, SecurityChange};
-use pannier_model::{NodeId, Text, TokenId};
+use pannier_model::security::{Identity, Role, SecurityChange};
+use pannier_model::{NodeId, TokenId};
 use pannier_raft::{MembershipError, ServerMember};
 use pannier_server::{HealthReport, Server, request_id};
 use pannier_tls::seal::SealKey;
@@ -187,24 +187,6 @@ impl ClusterHandle for LocalCluster {
                 ));
             }
             Ok(token.reveal())
-        }
-        .boxed()
-    }
-
-    fn require_level(&self, level: u32) -> PendingResult<'_, ()> {
-        async move { self.server.raft().all_understand(level).await.map_err(ServerError::from) }.boxed()
-    }
-
-    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> PendingResult<'_, NewApiToken> {
-        async move {
-            let (secret, now) = (Secret::generate(), Timestamp::now());
-            let token =
-                ApiToken { id: TokenId::random(), name, access, created_at: now, expires_at: ttl.map(|ttl| now + ttl), create_index: 0 };
-            self.server.change_security(SecurityChange::AddApiToken(secret.digest(), token)).await?;
-            // As with join tokens, the secret may have been lost with the first response.
-            let kept = self.server.store().load().security().api_tokens.get(&secret.digest()).cloned();
-            let token = kept.ok_or_else(|| ServerError::Internal("the answer with the token was lost: ask for another one".to_owned()))?;
-            Ok(NewApiToken { token, secret: secret.reveal() })
         }
         .boxed()
     }

@@ -141,8 +141,8 @@ impl ServerHandle for LocalServer {
         self.server.image_holders(state)
     }
 
-    fn image_receiver<'a>(&'a self, state: &'a State, image: &'a PushedImage) -> BoxFuture<'a, Option<NodeId>> {
-        self.server.image_receiver(state, image).boxed()
+    fn image_receiver(&self, state: &State, image: &PushedImage) -> Option<NodeId> {
+        self.server.image_receiver(state, image)
     }
 
     fn image_targets(&self, state: &State, images: &[&PushedImage]) -> Vec<Targets> {
@@ -189,14 +189,6 @@ impl ServerHandle for LocalServer {
 
     fn store_input(&self, namespace: Text, content: BoxStream<'static, std::io::Result<Bytes>>) -> PendingResult<'_, InputFile> {
         self.server.store_input(namespace, content).boxed()
-    }
-
-    fn can_use_level(&self, level: u32) -> BoxFuture<'_, bool> {
-        self.server.raft().can_use_level(level).boxed()
-    }
-
-    fn can_release(&self) -> BoxFuture<'_, bool> {
-        self.server.can_release().boxed()
     }
 
     fn write_project<'a>(&'a self, key: &'a JobKey, writes: Writes) -> PendingResult<'a, Vec<(Text, Registered)>> {

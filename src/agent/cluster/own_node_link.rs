@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, FusedFuture as _};
 use tokio::sync::watch;
@@ -19,14 +18,14 @@ use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::job_keys::{KeyReply, KeyRequest};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::registry_login::{LoginsRequest, RegistryLogin};
-use pannier_model::{AllocId, AllocationUpdate, Node, NodeId, Text};
+use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_raft::LEADER_WAIT;
 use pannier_rpc::cluster_network::{FeedVersion, NetworkUpdate};
-use pannier_rpc::ingress::{IngressReport, TableVersion, VersionedTable};
+use pannier_rpc::ingress::{IngressReport, TableVersion};
 use pannier_rpc::node_data::{DataBatch, Followed};
 use pannier_rpc::restart_turn::TurnRequest;
 use pannier_rpc::route_change::RouteChange;
-use pannier_rpc::stored_files::{InputRequest, InputTransfer};
+use pannier_rpc::stored_files::InputTransfer;
 use pannier_rpc::transfers::TransferReport;
 use pannier_rpc::volumes::VolumeReport;
 use pannier_rpc::{AssignmentBatch, Channel, HeartbeatReply, LinkError, NodeLink, RemoteLink, TokenRequest, WorkloadToken};
@@ -176,10 +175,6 @@ impl NodeLink for OwnNodeLink {
         self.poll(move || self.current().follow(node, followed.clone())).boxed()
     }
 
-    fn route_table(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<VersionedTable>, LinkError>> {
-        self.poll(move || self.current().route_table(node, known)).boxed()
-    }
-
     fn route_change(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<RouteChange>, LinkError>> {
         self.poll(move || self.current().route_change(node, known)).boxed()
     }
@@ -200,16 +195,8 @@ impl NodeLink for OwnNodeLink {
         self.current().registry_logins(node, request)
     }
 
-    fn registry_login(&self, node: NodeId, namespace: Text, registry: Text) -> BoxFuture<'_, Result<Option<RegistryLogin>, LinkError>> {
-        self.current().registry_login(node, namespace, registry)
-    }
-
     fn input_transfer(&self, node: NodeId, transfer: InputTransfer) -> BoxFuture<'_, Result<pannier_transfer::Reply, LinkError>> {
         self.current().input_transfer(node, transfer)
-    }
-
-    fn input_piece(&self, node: NodeId, request: InputRequest) -> BoxFuture<'_, Result<Bytes, LinkError>> {
-        self.current().input_piece(node, request)
     }
 
     fn keys(&self, node: NodeId, request: KeyRequest) -> BoxFuture<'_, Result<KeyReply, LinkError>> {

@@ -9,13 +9,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 
 use crate::images::layer_port::LayerPort;
 use crate::images::neighbour::{Introduction, SERVER_TIMEOUT};
 use pannier_api::NO_PATH_TO_NODE;
 use pannier_front::Forwarder;
-use pannier_images::{BlobStream, Contact, DeltaOrder, Digest, Neighbour, Peers};
+use pannier_images::{Contact, DeltaOrder, Neighbour, Peers};
 use pannier_model::NodeId;
 use pannier_model::security::Identity;
 use pannier_node::NodeHandle;
@@ -85,19 +85,6 @@ impl Peers for ImagePeers {
         let layers = serde_json::to_string(&order.layers).unwrap_or_default();
         let route = format!("/v1/images/delta/{repository}?namespace={namespace}&layers={}&stale=true", percent::encode(&layers));
         self.transfer(route, request).boxed()
-    }
-
-    fn blob<'a>(&'a self, node: &'a str, repository: &'a str, digest: Digest) -> BoxFuture<'a, Result<Option<BlobStream>, String>> {
-        async move {
-            let target = format!("/v1/client/images/blob/{}?node_id={node}&digest={digest}", percent::encode(repository));
-            let response = self.forwarder.request(Method::GET, &target, Vec::new()).await;
-            match response.status() {
-                StatusCode::OK => Ok(Some(response.into_body().into_data_stream().map_err(std::io::Error::other).boxed())),
-                StatusCode::NOT_FOUND => Ok(None),
-                _ => Err(text_of(response).await),
-            }
-        }
-        .boxed()
     }
 
     fn has_site(&self) -> bool {

@@ -31,14 +31,11 @@ const ADMISSION: Duration = Duration::from_secs(600);
 const MAX_CONNECTIONS: usize = 256;
 
 const STATE: &str = "state";
-const CONTENT: &str = "content";
 const PIECE: &str = "piece";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
     State,
-    /// The whole layer, for nodes before 0.18.
-    Content,
     /// The body is the request of a transfer.
     Piece,
 }
@@ -47,7 +44,6 @@ impl Question {
     pub fn path(self, repository: &str, digest: Digest) -> String {
         let name = match self {
             Self::State => STATE,
-            Self::Content => CONTENT,
             Self::Piece => PIECE,
         };
         format!("/layer/{name}/{digest}/{}", percent::encode(repository))
@@ -57,7 +53,6 @@ impl Question {
         let mut parts = path.strip_prefix("/layer/")?.splitn(3, '/');
         let question = match parts.next()? {
             STATE => Self::State,
-            CONTENT => Self::Content,
             PIECE => Self::Piece,
             _ => return None,
         };
@@ -128,7 +123,6 @@ impl Layers {
             Question::State => {
                 Ok(pannier_rpc::full(serde_json::to_vec(&blobs.layer_state(&repository, pushed_to, digest)).unwrap_or_default()))
             }
-            Question::Content => blobs.content(&repository, pushed_to, digest).map(pannier_rpc::streamed).ok_or(StatusCode::NOT_FOUND),
             Question::Piece => {
                 let body = pannier_rpc::whole(request.into_body(), MAX_REQUEST_BYTES).await.map_err(|_| StatusCode::BAD_REQUEST)?;
                 let request = pannier_transfer::Request::from_bytes(&body).map_err(|_| StatusCode::BAD_REQUEST)?;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
 use crate::images::image_peers::{reply_of, text_of};
 use crate::images::layer_port::Question;
 use pannier_front::Forwarder;
-use pannier_images::{BlobStream, Digest, LayerState, Neighbour, digest_of};
+use pannier_images::{Digest, LayerState, Neighbour, digest_of};
 use pannier_model::security::Identity;
 use pannier_rpc::Channel;
 use pannier_tls::TlsContext;
@@ -105,14 +105,6 @@ impl Neighbour for Link {
         async move {
             let path = Question::Piece.path(&self.introduction.repository, digest_of(request.content));
             reply_of(self.send_admitted(&path, Method::POST, request.to_bytes().into()).await.map_err(SourceError::Unreachable)?).await
-        }
-        .boxed()
-    }
-
-    fn content(&self, digest: Digest) -> BoxFuture<'_, Result<BlobStream, String>> {
-        async move {
-            let response = self.ask(Question::Content, digest).await?;
-            Ok(response.into_body().into_data_stream().map_err(std::io::Error::other).boxed())
         }
         .boxed()
     }

@@ -27,20 +27,7 @@ impl StoredLogins for LoginsOfServers {
                 LoginsRequest { namespace: namespace.into(), registry: image.registry().into(), repository: image.repository().into() };
             match tokio::time::timeout(TIMEOUT, self.link.registry_logins(self.node, request)).await {
                 Ok(Ok(logins)) => Ok(logins.into_iter().map(credentials).collect()),
-                // Servers before 0.17 know only the call for a whole registry.
-                Ok(Err(LinkError::Refused(_))) => self.find(namespace, image.registry()).await.map(Vec::from_iter),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("they do not answer".to_owned()),
-            }
-        }
-        .boxed()
-    }
-
-    fn find<'a>(&'a self, namespace: &'a str, registry: &'a str) -> BoxFuture<'a, Result<Option<Credentials>, String>> {
-        async move {
-            match tokio::time::timeout(TIMEOUT, self.link.registry_login(self.node, namespace.into(), registry.into())).await {
-                Ok(Ok(login)) => Ok(login.map(credentials)),
-                Ok(Err(LinkError::Refused(_))) => Ok(None),
+                Ok(Err(LinkError::Refused(_))) => Ok(Vec::new()),
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err("they do not answer".to_owned()),
             }

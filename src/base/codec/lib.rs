@@ -17,7 +17,7 @@
 //!    encode as zeros: `None`, `false`, 0, an empty list, map or text, the first variant of an enum.
 //! 2. Add a line to `ADDED` in `schema.rs`: `("DrainStrategy", "meta", 2)`, with the value of [`LEVEL`] as its number.
 //!
-//! Old data then reads as if it had the default. While some members of a cluster run an older release:
+//! Old data then reads as if it had the default. While some members of a cluster run the previous release:
 //!
 //! - A request of a user that an older server would not understand (a job that uses the field) is refused: "upgrade it first".
 //! - What pannier does by itself continues without the field (see `Command::can_lose_new_fields` in `state`).
@@ -52,7 +52,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::last_field::LastField;
 use self::schema::SCHEMA;
-pub use self::schema::{FIRST_LEVEL, LEVEL};
+pub use self::schema::{FIRST_LEVEL, LEVEL, PREVIOUS_LEVEL};
 
 const HEADER: usize = 1 + 2 + 4;
 

@@ -8,6 +8,9 @@ pub const FIRST_LEVEL: u32 = 1;
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
 pub const LEVEL: u32 = 19;
 
+/// The schema level of the previous release. All servers of a cluster understand it, so only later additions wait for an upgrade.
+pub const PREVIOUS_LEVEL: u32 = 18;
+
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
     ("ActorKind", "FollowImage", 8),
@@ -105,6 +108,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("ConditionKind", "PortBlocked", 17),
     ("ConditionKind", "OpenToLocalUsers", 18),
     ("ConditionKind", "StartsFailing", 18),
+    ("ConditionKind", "NodeOutdated", 19),
     ("DeploymentGroup", "canary_weight", 6),
     ("DeploymentGroup", "downloading", 10),
     ("DeploymentUpdate", "is_unproven", 11),
@@ -166,8 +170,6 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Purpose", "Standby", 14),
     ("PushedImage", "is_built", 18),
     ("Release", "kept_steps", 18),
-    ("RouteTable", "addresses", 14),
-    ("RouteTable", "maintenance", 14),
     ("TableExtras", "ingresses", 18),
     ("Row", "LaterTables", 2),
     ("Row", "Variable", 2),

@@ -48,12 +48,6 @@ pub enum ActorKind {
 }
 
 impl Actor {
-    /// The format level from which jobs have a submitter.
-    pub const SINCE: u32 = 6;
-
-    /// The format level that added `parks_routes`.
-    pub const PARKING_SINCE: u32 = 18;
-
     /// Whether both hold the same API token. Other actors are known only by names, which need not be unique.
     pub fn has_token_of(&self, other: &Self) -> bool {
         let token_of = |actor: &Self| if actor.kind == ActorKind::Token { actor.accessor } else { None };
@@ -65,12 +59,13 @@ impl Actor {
         Self { name, ..ActorKind::Local.into() }
     }
 
-    /// This source as the author of versions with parked routes. Before [`Self::PARKING_SINCE`], a missing commit records that.
-    pub fn parking(&self, can_store_flag: bool) -> Self {
-        if can_store_flag { Self { parks_routes: true, ..self.clone() } } else { Self { commit: None, ..self.clone() } }
+    /// This source as the author of versions with parked routes.
+    pub fn parking(&self) -> Self {
+        Self { parks_routes: true, ..self.clone() }
     }
 
     /// Whether the version or release of this author runs without its hosts and ports, while the jobs that it replaces still serve.
+    /// Before 0.18, a missing commit has recorded that.
     pub fn has_parked_routes(&self) -> bool {
         self.kind == ActorKind::Source && (self.parks_routes || self.commit.is_none())
     }
@@ -116,8 +111,7 @@ mod tests {
         let source = Actor { commit: Some("a1".into()), ..ActorKind::Source.into() };
         assert!(!source.has_parked_routes());
         assert_eq!(source.applied_commit(), Some(&"a1".into()));
-        for can_store_flag in [false, true] {
-            let parking = source.parking(can_store_flag);
+        for parking in [source.parking(), Actor { commit: None, ..source.clone() }] {
             assert!(parking.has_parked_routes());
             assert_eq!(parking.applied_commit(), None);
         }

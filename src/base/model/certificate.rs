@@ -104,9 +104,6 @@ pub enum CertificateFailureKind {
 }
 
 impl CertificateFailure {
-    /// The format level that added `kind`.
-    pub const KIND_SINCE: u32 = 17;
-
     pub fn new(message: Text, at: Timestamp, count: u32, retry_at: Option<Timestamp>) -> Self {
         Self { message, at, count, retry_at, kind: CertificateFailureKind::Other }
     }

@@ -16,9 +16,6 @@ pub const ALL_ADDRESSES_ATTRIBUTE: &str = "pannier.ports.all_addresses";
 /// The attribute with the addresses that a node has got since its agent started, separated by commas. Its ingress may connect from them.
 pub const LATE_ADDRESSES_ATTRIBUTE: &str = "unique.network.late-addresses";
 
-/// The first release whose nodes know [`ALL`], [`CLUSTER`] and [`Task::image_port`].
-pub const RELEASE: &str = "0.17.0";
-
 /// Whether the name stands for several addresses.
 pub fn is_wildcard(name: &str) -> bool {
     matches!(name, ALL | CLUSTER) || name.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
@@ -66,10 +63,5 @@ impl TaskGroup {
     /// Whether the port with this label has the host network `name`.
     pub fn has_port_on(&self, label: &str, name: &str) -> bool {
         self.ports().any(|port| *port.label == *label && *port.host_network == *name)
-    }
-
-    /// Whether its ports need a node of [`RELEASE`].
-    pub fn has_wildcard_or_image_ports(&self) -> bool {
-        self.ports().any(|port| is_wildcard(&port.host_network)) || self.tasks.iter().any(|task| task.image_port().is_some())
     }
 }

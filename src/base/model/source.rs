@@ -156,11 +156,6 @@ pub enum SyncCause {
     InvalidProject { project: Text },
 }
 
-impl SyncCause {
-    /// The format level that added causes.
-    pub const SINCE: u32 = 18;
-}
-
 /// The step at which a sync has failed. Before `Apply`, nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncStage {

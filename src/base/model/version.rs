@@ -157,14 +157,6 @@ impl VersionRequirements {
     }
 }
 
-impl crate::Node {
-    /// Whether its agent is of an earlier release. A node that does not say counts as new.
-    pub fn is_older_than(&self, release: &str) -> bool {
-        let older = VersionRequirements::parse(&format!("< {release}"), Dialect::Lenient);
-        older.zip(self.attributes.get("pannier.version")).is_some_and(|(older, own)| older.are_met_by(own))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

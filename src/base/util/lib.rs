@@ -7,7 +7,6 @@ pub mod backoff;
 pub mod blocking;
 pub mod builtin;
 pub mod byte_size;
-pub mod cancellation;
 pub mod certificate_check;
 pub mod clock;
 pub mod confined;

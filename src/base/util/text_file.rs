@@ -1,23 +1,42 @@
 //! Reads text files as editors save them, also on Windows. Every file that a user writes is read through this module.
 
+use std::borrow::Cow;
 use std::io;
 use std::path::Path;
+
+use encoding_rs::UTF_8;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Why bytes cannot be read as text. The encoding of such a file is not guessed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    #[error("line {line} holds bytes that are not UTF-8; save the file as UTF-8")]
-    Utf8 { line: usize },
-    #[error("it begins like UTF-16 text, but is not; save it as UTF-8")]
-    Utf16,
+    #[error("line {line} holds bytes that are not {encoding}; save the file as UTF-8")]
+    Invalid { line: usize, encoding: &'static str },
+    #[error("it holds NUL bytes, as binary data and UTF-16 without a byte order mark do; save it as UTF-8")]
+    Nul,
 }
 
 impl From<NotText> for io::Error {
     fn from(error: NotText) -> Self {
         Self::new(io::ErrorKind::InvalidData, error)
     }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, and removes that mark. Line ends do not change.
+///
+/// # Errors
+/// See [`NotText`].
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    let (text, encoding, has_errors) = UTF_8.decode(bytes);
+    if text.contains('\0') {
+        return Err(NotText::Nul);
+    }
+    if has_errors {
+        let valid_start = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        return Err(NotText::Invalid { line: valid_start.split('\n').count(), encoding: encoding.name() });
+    }
+    Ok(text)
 }
 
 /// Reads a file with [`source`].
@@ -28,7 +47,7 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(source(&std::fs::read(path)?)?)
 }
 
-/// The text of a file that is parsed, such as a job or a certificate: see [`decode`] and [`normalize`].
+/// The text of a file that is parsed, such as a job: see [`decode`] and [`normalize`].
 ///
 /// # Errors
 /// See [`NotText`].
@@ -44,9 +63,11 @@ pub fn read_lossy(path: impl AsRef<Path>) -> io::Result<String> {
     std::fs::read(path).map(|bytes| source_lossy(&bytes))
 }
 
-/// Like [`source`], but replaces invalid bytes. For files of other programs, which accept such bytes in comments.
+/// Like [`source`], for the files of other programs, which accept invalid bytes in comments. It removes all byte order marks, because a
+/// parser of joined certificates would silently skip the one that follows such a mark.
 pub fn source_lossy(bytes: &[u8]) -> String {
-    source(bytes).unwrap_or_else(|_| normalize(&String::from_utf8_lossy(bytes)))
+    let (text, ..) = UTF_8.decode(bytes);
+    normalize(&text).replace(BYTE_ORDER_MARK, "")
 }
 
 /// The text of a file that is passed on to a task, such as a template. If all of its lines end with CR LF, that is the editor's doing, and
@@ -55,42 +76,13 @@ pub fn source_lossy(bytes: &[u8]) -> String {
 /// # Errors
 /// See [`NotText`].
 pub fn content(bytes: &[u8]) -> Result<String, NotText> {
-    decode(bytes).map(|text| if has_windows_line_ends(&text) { text.replace("\r\n", "\n") } else { text })
+    decode(bytes).map(|text| if has_windows_line_ends(&text) { text.replace("\r\n", "\n") } else { text.into_owned() })
 }
 
-/// Decodes UTF-8 or UTF-16, and removes the byte order mark. Line ends do not change.
-///
-/// # Errors
-/// See [`NotText`].
-pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    let text = match bytes {
-        [0xff, 0xfe, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] => utf16(bytes, u16::from_be_bytes)?,
-        // UTF-16 without a mark: the first two characters are ASCII.
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => {
-            let line_of = |error: std::str::Utf8Error| bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-            std::str::from_utf8(bytes).map_err(|error| NotText::Utf8 { line: line_of(error) })?.to_owned()
-        }
-    };
-    Ok(text.trim_start_matches(BYTE_ORDER_MARK).to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(NotText::Utf16) };
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    // UTF-32 and binary data are often valid UTF-16, with NUL characters.
-    text.ok().filter(|text| !text.contains('\0')).ok_or(NotText::Utf16)
-}
-
-/// Ends all lines with LF. Removes byte order marks at the beginning of lines, which joined files have, and the Ctrl-Z that `copy` of
-/// Windows appends.
+/// Ends all lines with LF. A text that another program has decoded may still begin with a byte order mark, which is removed.
 pub fn normalize(text: &str) -> String {
-    let text = text.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches('\u{1a}');
-    // CR CR LF is the result of converting a file twice.
-    let text = if text.contains('\n') { text.replace("\r\r\n", "\n").replace("\r\n", "\n") } else { text.replace('\r', "\n") };
-    text.replace("\n\u{feff}", "\n")
+    let text = text.trim_start_matches(BYTE_ORDER_MARK);
+    text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n")
 }
 
 /// Whether the text has line ends, and all of them are CR LF.
@@ -120,25 +112,27 @@ mod tests {
 
     #[test]
     fn every_form_of_a_file_gives_the_same_text() {
-        let plain = "name = \"Zoë 🚲\"\n\nb = 1\n";
-        for line_end in ["\n", "\r\n", "\r", "\r\r\n"] {
-            for mark in ["", "\u{feff}"] {
-                let text = format!("{mark}{}", plain.replace('\n', line_end));
-                let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-                let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-                for bytes in [text.as_bytes(), &little, &big] {
-                    assert_eq!(source(bytes).as_deref(), Ok(plain), "{bytes:?}");
-                }
+        let plain = "name = \"Zoë 🚲 \u{fffd}\"\n\nb = 1\n";
+        for line_end in ["\n", "\r\n", "\r"] {
+            let unmarked = plain.replace('\n', line_end);
+            let marked = format!("\u{feff}{unmarked}");
+            let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [unmarked.as_bytes(), marked.as_bytes(), &little, &big] {
+                assert_eq!(source(bytes).as_deref(), Ok(plain), "{bytes:?}");
             }
         }
-        assert_eq!(normalize("\u{feff}a\r\n\u{feff}b\nc\rd\u{1a}"), "a\nb\nc\rd");
+        assert_eq!(normalize("\u{feff}a\r\nb\nc\rd"), "a\nb\nc\rd");
     }
 
     #[test]
     fn other_encodings_are_not_guessed() {
-        assert_eq!(decode(b"a\nb\xe4"), Err(NotText::Utf8 { line: 2 }));
-        for bytes in [&b"\xff\xfea"[..], b"\xff\xfe\0\0a\0\0\0", b"\xff\xfe\0\xd8"] {
-            assert_eq!(decode(bytes), Err(NotText::Utf16), "{bytes:?}");
+        assert_eq!(decode(b"a\nb\xe4"), Err(NotText::Invalid { line: 2, encoding: "UTF-8" }));
+        for bytes in [&b"\xff\xfea"[..], b"\xff\xfe\0\xd8"] {
+            assert_eq!(decode(bytes), Err(NotText::Invalid { line: 1, encoding: "UTF-16LE" }), "{bytes:?}");
+        }
+        for bytes in [&b"a\0b\0"[..], b"\xff\xfe\0\0a\0\0\0"] {
+            assert_eq!(decode(bytes), Err(NotText::Nul), "{bytes:?}");
         }
     }
 

@@ -1,4 +1,6 @@
 //! Schema levels for groups whose servers run different builds: nothing is written to the log that one of the servers cannot read.
+//!
+//! The level of the previous release is always in use. Older servers get no entries at all (`network`).
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,7 +12,7 @@ use tokio::time::Instant;
 
 use super::types::Proposal;
 use super::{ProposeError, Raft, ServerMember, service};
-use pannier_codec::FIRST_LEVEL;
+use pannier_codec::PREVIOUS_LEVEL;
 use pannier_rpc::RpcError;
 use pannier_state::command::Request;
 use pannier_util::sync::lock;
@@ -45,7 +47,7 @@ impl Levels {
     }
 
     fn in_use(&self) -> u32 {
-        self.in_use.load(Ordering::Relaxed).max(FIRST_LEVEL)
+        self.in_use.load(Ordering::Relaxed).max(PREVIOUS_LEVEL)
     }
 }
 
@@ -55,7 +57,7 @@ impl Raft {
         self.inner.levels.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
-    /// The newest level in the state and the log.
+    /// The newest level in the state and the log, but at least that of the previous release.
     pub fn level_in_use(&self) -> u32 {
         self.inner.levels.in_use()
     }
@@ -109,7 +111,7 @@ impl Raft {
             return level;
         }
         let responses = self.ask_levels().await;
-        let level = responses.into_iter().map(|(_, response)| response.unwrap_or(FIRST_LEVEL)).min().unwrap_or(FIRST_LEVEL);
+        let level = responses.into_iter().map(|(_, response)| response.unwrap_or(PREVIOUS_LEVEL)).min().unwrap_or(PREVIOUS_LEVEL);
         *common() = Some((Instant::now(), level));
         level
     }

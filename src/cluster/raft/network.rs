@@ -24,9 +24,11 @@ use serde::de::DeserializeOwned;
 use super::service::path;
 use super::snapshot_file::SnapshotFile;
 use super::types::{Member, TypeConfig, Vote};
+use pannier_codec::PREVIOUS_LEVEL;
 use pannier_model::security::Identity;
 use pannier_rpc::{Body, Channel, Message, RpcError};
 use pannier_util::blocking;
+use pannier_util::version::Release;
 
 /// Creates a channel to a server from its address and the identity that it must prove.
 pub type Dialer = Arc<dyn Fn(&str, Identity) -> Channel + Send + Sync>;
@@ -64,6 +66,7 @@ pub(super) struct Peer {
     dial: Option<Dialer>,
     channel: Option<Channel>,
     is_rejection_logged: Arc<AtomicBool>,
+    is_age_logged: bool,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -76,6 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             dial: self.dial.clone(),
             channel: None,
             is_rejection_logged: Arc::clone(&self.is_rejection_logged),
+            is_age_logged: false,
         };
         peer.refresh_channel();
         peer
@@ -95,11 +99,36 @@ impl Peer {
         self.channel.as_ref().ok_or_else(|| Unreachable::from_string(format!("server {}: this one connects to no others", self.id)))
     }
 
+    /// A server before the previous release could not read the entries of this one.
+    async fn refuse_if_outdated(&mut self, timeout: Duration) -> Result<(), Unreachable<TypeConfig>> {
+        let connected = tokio::time::timeout(timeout, self.channel()?.level()).await;
+        let problem = match connected.unwrap_or_else(|_| Err(RpcError::Timeout(self.address.clone()))) {
+            Ok(level) if level >= PREVIOUS_LEVEL => return Ok(()),
+            Ok(_) => {
+                let problem = format!(
+                    "the server at {} runs a pannier before {}, and gets no changes until it is upgraded",
+                    self.address,
+                    Release::PREVIOUS
+                );
+                if !std::mem::replace(&mut self.is_age_logged, true) {
+                    tracing::error!("{problem}: see `pannier docs upgrades`");
+                }
+                problem
+            }
+            Err(error) => {
+                self.refresh_channel();
+                error.to_string()
+            }
+        };
+        Err(Unreachable::from_string(format!("server {}: {problem}", self.id)))
+    }
+
     async fn call<Q, A>(&mut self, path: &str, request: Q, timeout: Duration) -> Result<A, Unreachable<TypeConfig>>
     where
         Q: Serialize + DeserializeOwned,
         A: Serialize + DeserializeOwned,
     {
+        self.refuse_if_outdated(timeout).await?;
         let answered = self.channel()?.call(path, request, timeout).await;
         answered.map_err(|error| {
             self.refresh_channel();

@@ -6,14 +6,12 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::ingress::{Delivery, Ingress};
-use pannier_model::ingress_address::{AddressOrder, AddressStatus};
+use pannier_model::ingress_address::AddressStatus;
 use pannier_model::route_failure::RouteFailure;
 use pannier_model::{AllocId, JobKey, NodeId, Text};
 
@@ -28,21 +26,6 @@ pub struct TableVersion {
     /// A hash of the contents.
     pub hash: u64,
 }
-
-/// Everything that an ingress serves.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct RouteTable {
-    /// Those of the oldest job first.
-    pub routes: Vec<Route>,
-    pub certificates: Vec<Certificate>,
-    pub challenges: Vec<Challenge>,
-    #[serde(default)]
-    pub addresses: Vec<AddressOrder>,
-    #[serde(default)]
-    pub maintenance: Vec<HostMaintenance>,
-}
-
-pub type VersionedTable = (TableVersion, Arc<RouteTable>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Route {

@@ -14,11 +14,11 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_network::{FeedVersion, NetworkUpdate};
-use super::ingress::{IngressReport, TableVersion, VersionedTable};
+use super::ingress::{IngressReport, TableVersion};
 use super::node_data::{DataBatch, Followed};
 use super::restart_turn::TurnRequest;
 use super::route_change::RouteChange;
-use super::stored_files::{InputRequest, InputTransfer};
+use super::stored_files::InputTransfer;
 use super::transfers::TransferReport;
 use super::volumes::{VolumeReport, VolumeWork};
 use super::{Channel, Message, RpcError, body};
@@ -44,10 +44,8 @@ pub mod path {
     pub const DATA: &str = "/v1/node/data";
     pub const TOKEN: &str = "/v1/node/token";
     pub const RESTART_TURN: &str = "/v1/node/restart-turn";
-    pub const REGISTRY_LOGIN: &str = "/v1/node/registry-login";
     pub const REGISTRY_LOGINS: &str = "/v1/node/registry-logins";
     pub const KEYS: &str = "/v1/node/keys";
-    pub const ROUTE_TABLE: &str = "/v1/node/route-table";
     pub const ROUTE_CHANGE: &str = "/v1/node/route-change";
     pub const INGRESS_REPORT: &str = "/v1/node/ingress-report";
     pub const DRAINED: &str = "/v1/node/drained";
@@ -59,11 +57,9 @@ pub mod path {
     pub const VOLUME_REPORT: &str = "/v1/node/volume-report";
     pub const NETWORK_UPDATE: &str = "/v1/node/network-update";
     pub const NETWORK_REPORT: &str = "/v1/node/network-report";
-    pub const INPUT_PIECE: &str = "/v1/node/input-piece";
     pub const INPUT_TRANSFER: &str = "/v1/node/input-transfer";
-    /// Only servers ask this and the next three, of each other.
+    /// Only servers ask this and the next two, of each other.
     pub const HAS_FILE: &str = "/v1/node/has-file";
-    pub const FILE_PIECE: &str = "/v1/node/file-piece";
     pub const FILE_TRANSFER: &str = "/v1/node/file-transfer";
     pub const FETCH_FILE: &str = "/v1/node/fetch-file";
 }
@@ -279,26 +275,16 @@ pub trait NodeLink: Send + Sync + 'static {
     /// Signs a new token for a task on this node.
     fn token(&self, node: NodeId, request: TokenRequest) -> BoxFuture<'_, Result<WorkloadToken, LinkError>>;
 
-    /// Returns whether the allocation holds its turn to restart. Waits some seconds for that. Servers of earlier releases refuse the call.
+    /// Returns whether the allocation holds its turn to restart. Waits some seconds for that.
     fn restart_turn(&self, node: NodeId, request: TurnRequest) -> BoxFuture<'_, Result<bool, LinkError>>;
 
-    /// The credentials that the cluster keeps for a namespace that has work on this node. Servers of earlier releases refuse the call.
-    fn registry_login(&self, _node: NodeId, _namespace: Text, _registry: Text) -> BoxFuture<'_, Result<Option<RegistryLogin>, LinkError>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
-
-    /// All logins for one repository, in the order in which they are tried. Servers before 0.17 refuse the call.
+    /// All logins for one repository, in the order in which they are tried.
     fn registry_logins(&self, _node: NodeId, _request: LoginsRequest) -> BoxFuture<'_, Result<Vec<RegistryLogin>, LinkError>> {
-        Box::pin(std::future::ready(Err(LinkError::Refused("the servers keep one login for each registry".to_owned()))))
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// A piece of an input file of a run on this node. Servers before 0.18 refuse the call.
+    /// A piece of an input file of a run on this node.
     fn input_transfer(&self, _node: NodeId, _transfer: InputTransfer) -> BoxFuture<'_, Result<pannier_transfer::Reply, LinkError>> {
-        Box::pin(std::future::ready(Err(LinkError::Refused("the servers keep no input files".to_owned()))))
-    }
-
-    /// The same between a node and a server of which one runs 0.17. The piece is empty at the end of the file.
-    fn input_piece(&self, _node: NodeId, _request: InputRequest) -> BoxFuture<'_, Result<Bytes, LinkError>> {
         Box::pin(std::future::ready(Err(LinkError::Refused("the servers keep no input files".to_owned()))))
     }
 
@@ -307,14 +293,9 @@ pub trait NodeLink: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(LinkError::NoLeader)))
     }
 
-    /// Waits until the route table is another one than `known`. May return early without one.
-    fn route_table(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<VersionedTable>, LinkError>>;
-
-    /// Like [`Self::route_table`], but a server that still has the table `known` sends only the difference.
-    fn route_change(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<RouteChange>, LinkError>> {
-        let table = self.route_table(node, known);
-        Box::pin(async move { Ok(table.await?.map(RouteChange::from)) })
-    }
+    /// Waits until the route table is another one than `known`. A server that still has that table sends only the difference. May return
+    /// early without a change.
+    fn route_change(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<RouteChange>, LinkError>>;
 
     /// Tells the leader what the ingress of this node does.
     fn report_ingress(&self, node: NodeId, report: IngressReport) -> BoxFuture<'_, Result<(), LinkError>>;
@@ -326,7 +307,7 @@ pub trait NodeLink: Send + Sync + 'static {
     /// Tells the leader the result of a [`DownloadOrder`]. Durable when it returns.
     fn report_download(&self, key: DownloadKey, status: DownloadStatus) -> BoxFuture<'_, Result<(), LinkError>>;
 
-    /// Tells the leader how far all running downloads have come. Servers before 0.18 refuse the call.
+    /// Tells the leader how far all running downloads have come.
     fn report_transfers(&self, _node: NodeId, _reports: Vec<TransferReport>) -> BoxFuture<'_, Result<(), LinkError>> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -334,7 +315,7 @@ pub trait NodeLink: Send + Sync + 'static {
     /// Tells the leader about the volumes of this node.
     fn report_volumes(&self, node: NodeId, report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>>;
 
-    /// Tells the leader what the machine uses. Servers of earlier releases refuse the call.
+    /// Tells the leader what the machine uses.
     fn report_usage(&self, _node: NodeId, _usage: NodeUsage) -> BoxFuture<'_, Result<(), LinkError>> {
         Box::pin(std::future::ready(Ok(())))
     }

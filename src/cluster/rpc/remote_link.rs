@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -15,12 +14,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::cluster_network::{FeedVersion, NetworkUpdate};
-use super::ingress::{IngressReport, TableVersion, VersionedTable};
+use super::ingress::{IngressReport, TableVersion};
 use super::node_data::{DataBatch, Followed};
 use super::node_link::path;
 use super::restart_turn::TurnRequest;
 use super::route_change::RouteChange;
-use super::stored_files::{InputRequest, InputTransfer};
+use super::stored_files::InputTransfer;
 use super::transfers::TransferReport;
 use super::volumes::VolumeReport;
 use super::{AssignmentBatch, Channel, HeartbeatReply, LinkError, NodeLink, PackedBatch, RpcError, TokenRequest, WorkloadToken};
@@ -30,7 +29,7 @@ use pannier_model::job_keys::{KeyReply, KeyRequest};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::registry_login::{LoginsRequest, RegistryLogin};
 use pannier_model::standby::StandbyReport;
-use pannier_model::{AllocId, AllocationUpdate, Node, NodeId, Text, metered_link};
+use pannier_model::{AllocId, AllocationUpdate, Node, NodeId, metered_link};
 use pannier_tls::TlsContext;
 use pannier_util::random::random_u128;
 use pannier_util::sync::lock;
@@ -349,14 +348,6 @@ impl NodeLink for RemoteLink {
         self.call(path::REGISTRY_LOGINS, (node, request), CALL_TIMEOUT).boxed()
     }
 
-    fn registry_login(&self, node: NodeId, namespace: Text, registry: Text) -> BoxFuture<'_, Result<Option<RegistryLogin>, LinkError>> {
-        self.call(path::REGISTRY_LOGIN, (node, namespace, registry), CALL_TIMEOUT).boxed()
-    }
-
-    fn input_piece(&self, node: NodeId, request: InputRequest) -> BoxFuture<'_, Result<Bytes, LinkError>> {
-        self.call(path::INPUT_PIECE, (node, request), POLL_TIMEOUT).boxed()
-    }
-
     fn input_transfer(&self, node: NodeId, transfer: InputTransfer) -> BoxFuture<'_, Result<pannier_transfer::Reply, LinkError>> {
         self.call(path::INPUT_TRANSFER, (node, transfer), POLL_TIMEOUT).boxed()
     }
@@ -365,19 +356,8 @@ impl NodeLink for RemoteLink {
         self.call(path::KEYS, (node, request), CALL_TIMEOUT).boxed()
     }
 
-    fn route_table(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<VersionedTable>, LinkError>> {
-        self.call(path::ROUTE_TABLE, (node, known), self.poll_timeout()).boxed()
-    }
-
     fn route_change(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<RouteChange>, LinkError>> {
-        async move {
-            match self.call(path::ROUTE_CHANGE, (node, known), self.poll_timeout()).await {
-                // A server of an earlier release sends only whole tables.
-                Err(LinkError::Refused(_)) => Ok(self.route_table(node, known).await?.map(RouteChange::from)),
-                result => result,
-            }
-        }
-        .boxed()
+        self.call(path::ROUTE_CHANGE, (node, known), self.poll_timeout()).boxed()
     }
 
     fn report_ingress(&self, node: NodeId, report: IngressReport) -> BoxFuture<'_, Result<(), LinkError>> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::ingress::{Certificate, Challenge, Route, RouteTable, TableVersion, VersionedTable};
+use super::ingress::{Certificate, Challenge, Route, TableVersion};
 use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::ingress_address::AddressOrder;
 use pannier_model::{NodeId, Text};
 use pannier_util::splice::Splice;
 
-/// The contents of a [`RouteTable`]. Shared parts are compared by their addresses.
+/// Everything that an ingress serves. Shared parts are compared by their addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedRoutes {
     pub routes: Vec<Arc<Route>>,
@@ -50,7 +50,7 @@ pub struct RouteChange {
     extras: Option<Arc<TableExtras>>,
 }
 
-/// Without `ingresses`, the hash is the one that servers of earlier releases compute.
+/// Servers of the previous release must compute the same hash, so the length of `ingresses` is no part of it.
 impl Hash for TableExtras {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let Self { certificates, challenges, addresses, maintenance, ingresses } = self;
@@ -58,23 +58,6 @@ impl Hash for TableExtras {
         for ingress in ingresses {
             ingress.hash(hasher);
         }
-    }
-}
-
-impl SharedRoutes {
-    /// The form for nodes of earlier releases.
-    pub fn to_table(&self) -> RouteTable {
-        let TableExtras { certificates, challenges, addresses, maintenance, .. } = TableExtras::clone(&self.extras);
-        let routes = self.routes.iter().map(|route| Route::clone(route)).collect();
-        RouteTable { routes, certificates, challenges, addresses, maintenance }
-    }
-}
-
-impl From<RouteTable> for SharedRoutes {
-    fn from(table: RouteTable) -> Self {
-        let RouteTable { routes, certificates, challenges, addresses, maintenance } = table;
-        let extras = Arc::new(TableExtras { certificates, challenges, addresses, maintenance, ingresses: Vec::new() });
-        Self { routes: routes.into_iter().map(Arc::new).collect(), extras }
     }
 }
 
@@ -105,11 +88,5 @@ impl RouteChange {
             table.extras = extras;
         }
         Some((self.version, Arc::new(table)))
-    }
-}
-
-impl From<VersionedTable> for RouteChange {
-    fn from((version, table): VersionedTable) -> Self {
-        Self::whole(&(version, Arc::new(SharedRoutes::from(Arc::unwrap_or_clone(table)))))
     }
 }

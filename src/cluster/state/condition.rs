@@ -263,9 +263,10 @@ impl State {
         let name = &node.name;
         match other {
             _ if node.is_placeable() => "no node can take it".to_owned(),
-            Some(_) => "all nodes are down, ineligible or being drained".to_owned(),
+            Some(_) => "all nodes are down, ineligible, outdated or being drained".to_owned(),
             None if node.status != NodeStatus::Ready => format!("the only node, {name}, is {}", node.status.name()),
             None if node.drain.is_some() => format!("the only node, {name}, is being drained"),
+            None if node.is_outdated() => format!("the only node, {name}, waits for `pannier operator upgrade`"),
             None => format!("the only node, {name}, is ineligible"),
         }
     }

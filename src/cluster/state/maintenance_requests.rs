@@ -32,8 +32,6 @@ pub enum MaintenanceStart {
     Accepted(MaintenanceReport),
     /// The report has an obstacle, or a volume that the permissions do not cover.
     Refused(MaintenanceReport),
-    /// A server runs a release that cannot store a maintenance.
-    Unsupported,
 }
 
 #[derive(Clone, Debug, Default)]

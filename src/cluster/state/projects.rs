@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::objects::{AgreedLevel, AnyWrite, Listed as _};
 use crate::{State, Submission};
 use pannier_model::actor::Actor;
-use pannier_model::project::{self, Defaults, ImpliedDefaults, ProjectRecord};
+use pannier_model::project::{self, Defaults, ProjectRecord};
 use pannier_model::project_release::{ProjectRelease, Versions};
 use pannier_model::variable::VariableChange;
 use pannier_model::{Evaluation, Job, JobKey, Text, Volume};
@@ -28,11 +28,6 @@ pub struct ProjectChange {
     /// The index at which the leader saw no running step. The change is rejected if the scheduler has placed one since.
     #[serde(default)]
     pub steps_checked_at: Option<u64>,
-}
-
-impl ProjectChange {
-    /// The format level of [`Self::steps_checked_at`].
-    pub const CHECKS_STEPS_SINCE: u32 = 18;
 }
 
 /// Each change gives its job one new version.
@@ -149,16 +144,15 @@ impl State {
         self.releases_of_project(key).next_back()
     }
 
-    /// The defaults of a project whose files name none. `can_release`: all servers can record Docker's.
-    pub fn project_defaults(&self, key: &JobKey, can_release: bool) -> ImpliedDefaults {
+    /// The defaults of a project whose files name none.
+    pub fn project_defaults(&self, key: &JobKey) -> Defaults {
         if let Some(job) = self.jobs_of_project(key).first() {
-            return Defaults::of_job(job).into();
+            return Defaults::of_job(job);
         }
         if self.has_traces_of_project(key) {
-            return self.object::<ProjectRecord>(key).map_or(Defaults::Legacy, |record| record.defaults).into();
+            return self.object::<ProjectRecord>(key).map_or(Defaults::Legacy, |record| record.defaults);
         }
-        let has_older_node = self.nodes().any(|node| node.is_placeable() && node.is_older_than(Defaults::DOCKER_RELEASE));
-        if can_release && !has_older_node { Defaults::Docker.into() } else { ImpliedDefaults::IN_OLDER_CLUSTER }
+        Defaults::Docker
     }
 
     /// Whether anything shows that the project was deployed. Values of `compose env` and imported volumes may precede that.

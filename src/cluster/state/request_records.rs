@@ -10,9 +10,6 @@ use serde::{Deserialize, Serialize};
 use crate::request_id;
 use pannier_util::clock::Timestamp;
 
-/// The format level that added the records.
-pub const SINCE: u32 = 17;
-
 const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Above this size, the oldest records are removed early. It is enough for about 30,000 ordinary writes.

@@ -81,8 +81,8 @@ pub use rebalance::{MoveCheck, plan_rebalance, plan_rebalance_keeping_single};
 pub use reconcile::{ChangeCounts, waits_for_nodes};
 pub use removed_groups::renamed_group;
 pub use staging::{
-    FleetInstance, InstanceState, StageMap, Survey, is_instance, meets_job_constraints, release_obstacle, release_warnings, stage_upgrade,
-    survey,
+    FleetInstance, InstanceState, StageMap, Survey, add_latecomers, is_instance, meets_job_constraints, release_obstacle, release_warnings,
+    stage_upgrade, survey,
 };
 pub use tied::is_tied;
 pub use versions::{Versions, is_automatic_revert};

@@ -29,7 +29,7 @@ impl Server {
         let job = state.specification(&allocation.job).ok_or(ServerError::NotFound("job not found".into()))?;
         let evaluation = evaluation_of(job, EvalTrigger::AllocStop, now);
         let eval_id = Some(evaluation.id);
-        let is_requested = job.release.is_some() && Box::pin(self.raft().can_use_level(DesiredTransition::REQUEST_SINCE)).await;
+        let is_requested = job.release.is_some();
         // An instance that waits for its turn to move has the mark `migrate` already.
         let reschedule = reschedule || (allocation.desired_transition.migrate && !allocation.is_terminal());
         let transition = DesiredTransition { migrate: !reschedule, reschedule, no_shutdown_delay, is_requested, force_reschedule: false };

@@ -202,31 +202,18 @@ async fn record_level(server: &Server, wanted: AgreedLevel) -> Result<(), Server
 }
 
 impl Server {
-    /// A new cluster has no earlier release to go back to, so it uses level 17 from its first job on. An empty command of that level is
-    /// enough. [`AgreedLevel`] would outlast the restore of an older backup, whose volumes would then count as new.
-    pub(crate) async fn raise_level_if_new(&self) -> Result<(), ServerError> {
-        let level = pannier_model::run::SINCE;
-        let state = self.store().load();
-        let is_new = state.nodes().next().is_none() && state.jobs().next().is_none();
-        if !is_new || self.raft().level_in_use() >= level || !self.raft().can_use_level(level).await {
-            return Ok(());
-        }
-        self.propose_preparation(Command::ForgetBatches { keys: Vec::new() }).await
-    }
-
     /// Must precede a volume that may prepare a new Compose project: one from before the record of the level counts as the trace of an
-    /// older project. A single server writes that record only if needed, and here with the lowest level, because it rules out a
-    /// downgrade.
+    /// older project.
     pub(crate) async fn record_level_before_volume(&self) -> Result<(), ServerError> {
         if self.raft().members().len() > 1 {
             return Ok(());
         }
-        Box::pin(record_level(self, AgreedLevel::FIRST)).await
+        Box::pin(record_level(self, AgreedLevel::PREVIOUS)).await
     }
 
     /// Must precede a release that repeats a superseded step. `apply` needs the record of the level to run that step.
     pub(crate) async fn record_level_before_step(&self) -> Result<(), ServerError> {
-        Box::pin(record_level(self, AgreedLevel::OF_THIS_BUILD)).await
+        Box::pin(record_level(self, AgreedLevel::PREVIOUS)).await
     }
 
     /// Records the level before these volumes go back in time. `apply` needs that record to repeat the steps of a deployment in progress,
@@ -237,7 +224,7 @@ impl Server {
             state.has_steps(&job.key) && state.latest_deployment(&job.key).is_some_and(|deployment| deployment.status.is_active())
         });
         if is_deploying {
-            Box::pin(record_level(self, AgreedLevel::OF_THIS_BUILD)).await.or_log();
+            Box::pin(record_level(self, AgreedLevel::PREVIOUS)).await.or_log();
         }
     }
 }

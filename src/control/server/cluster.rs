@@ -9,9 +9,6 @@ use pannier_model::{Eligibility, EvalTrigger, Evaluation, JobKey, JobType, Node,
 use pannier_state::{Command, JobFeature, State};
 use pannier_util::clock::Timestamp;
 
-/// The format level that has `Node::last_drain`.
-const DRAIN_RECORD_LEVEL: u32 = 8;
-
 impl Server {
     /// Registers a node. `Ok` means that it is durable. It is `false` if fields were left out because an older server does not know them.
     pub(super) async fn register_node(&self, node: Node) -> Result<bool, ServerError> {
@@ -77,9 +74,7 @@ impl Server {
 
     /// `None` ends the hold.
     pub async fn hold_node(&self, node: NodeId, mut hold: Option<Hold>) -> Result<NodeChange, ServerError> {
-        if let Some(hold) = &mut hold
-            && self.raft().can_use_level(Hold::START_SINCE).await
-        {
+        if let Some(hold) = &mut hold {
             let state = self.store().load();
             let extended = state.node(node).and_then(|node| node.hold_at(Timestamp::now()));
             hold.start_index = extended.map_or(Some(state.index()), |earlier| earlier.start_index);
@@ -91,7 +86,6 @@ impl Server {
     /// Starts, changes or ends a drain.
     pub async fn drain_node(&self, request: DrainNode) -> Result<NodeChange, ServerError> {
         let DrainNode { id: node, drain, mark_eligible, cancel_meta, accessor } = request;
-        let keeps_record = self.raft().can_use_level(DRAIN_RECORD_LEVEL).await;
         let now = Timestamp::now();
         let strategy = drain.map(|request| DrainStrategy {
             started_at: now,
@@ -117,7 +111,7 @@ impl Server {
             None if cancel_meta.is_empty() => replaced,
             None => replaced.map(|record| DrainRecord { meta: cancel_meta, ..record }),
         };
-        let record = record.filter(|_| keeps_record).map(|record| Box::new(DrainRecord { accessor, ..record }));
+        let record = record.map(|record| Box::new(DrainRecord { accessor, ..record }));
         let command = move |evaluations| Command::SetNodeDrain {
             node,
             drain: strategy,

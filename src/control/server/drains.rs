@@ -190,7 +190,7 @@ impl Controller for Drainer {
         let mut step = blocking::in_place(|| step(&state, &server.gate.permits(), now));
         let orders = blocking::in_place(|| moves::for_drain(&state, &step.leave, now));
         self.took = began.elapsed();
-        let writes = server.download_writes(&state, orders).await;
+        let writes = server.download_writes(&state, orders);
         if !writes.is_empty() {
             server
                 .propose(Command::WriteObjects { writes })

@@ -21,9 +21,6 @@ use pannier_scheduler::suitable_nodes;
 use pannier_state::State;
 use pannier_state::image_holders::{ImageHolders, ImageServer, holder_id};
 
-/// The format level of the first servers that hold images. An older leader would forget their copies.
-const SERVER_HOLDERS_LEVEL: u32 = 17;
-
 /// The groups that have the files of each image, by its namespace and id.
 type Users<'a> = BTreeMap<(&'a str, &'a str), Vec<(&'a Job, &'a TaskGroup)>>;
 
@@ -51,8 +48,8 @@ impl Server {
     }
 
     /// Selects the holder to which an image is sent first.
-    pub async fn image_receiver(&self, state: &State, image: &PushedImage) -> Option<NodeId> {
-        let targets = ImagePlacement::for_new_copies(self, state).await.targets(image);
+    pub fn image_receiver(&self, state: &State, image: &PushedImage) -> Option<NodeId> {
+        let targets = ImagePlacement::for_new_copies(self, state).targets(image);
         self.image_holders(state).best_for(image, &targets)
     }
 }
@@ -69,11 +66,10 @@ impl<'a> ImagePlacement<'a> {
         placement
     }
 
-    /// Like [`Self::of`], but lets the servers begin to hold images once all of them can.
-    pub async fn for_new_copies(server: &Server, state: &'a State) -> Self {
+    /// Like [`Self::of`], but lets the servers begin to hold images.
+    pub fn for_new_copies(server: &Server, state: &'a State) -> Self {
         let mut placement = Self::of(server, state);
-        let is_due = placement.holding_servers.is_none() && has_edge_sites(state);
-        if is_due && Box::pin(server.raft().can_use_level(SERVER_HOLDERS_LEVEL)).await {
+        if placement.holding_servers.is_none() && has_edge_sites(state) {
             placement.use_servers(&server.image_holders(state).servers);
         }
         placement

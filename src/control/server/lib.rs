@@ -273,7 +273,7 @@ impl Server {
     }
 
     async fn propose_with_id(&self, id: u128, mut command: Command) -> Result<Reply, ServerError> {
-        self.mark_runs(&mut command).await;
+        jobs::mark_runs(&mut command);
         let begun = Instant::now();
         let request = Request { id, command };
         let reply = if scheduling::adds_small_jobs(&request.command) {

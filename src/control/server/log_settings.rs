@@ -74,7 +74,7 @@ impl Server {
             }
         }
         let mut writes = log_writers::for_change(&self.store().load(), &sinks_before, &settings.sinks);
-        if writes.is_empty() || !self.can_record_log_writers().await {
+        if writes.is_empty() {
             return self.write_log_settings(settings).await;
         }
         let index = settings.modify_index;

@@ -10,7 +10,7 @@ use super::{Server, ServerError};
 use pannier_logs::{NodeStatus as Report, RETENTION};
 use pannier_model::log_settings::{LogSettings, LogSink, LogWriters, REQUESTS_NAMESPACE, Writer};
 use pannier_model::{Node, NodeId, NodeStatus, Text};
-use pannier_state::objects::{AnyWrite, Object as _, Write};
+use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
 
@@ -54,7 +54,7 @@ impl Server {
                 // An earlier release has given the sink to all nodes, and any of them may have lines for it.
                 None => LogWriters::new(namespace.clone(), state.nodes().map(|node| node.id)),
             };
-            if stored.is_some_and(|stored| **stored == writers) || !self.can_record_log_writers().await {
+            if stored.is_some_and(|stored| **stored == writers) {
                 continue;
             }
             let index = writers.modify_index;
@@ -65,10 +65,6 @@ impl Server {
             }
         }
         Ok(())
-    }
-
-    pub(super) async fn can_record_log_writers(&self) -> bool {
-        Box::pin(self.raft().can_use_level(LogWriters::SINCE)).await
     }
 }
 

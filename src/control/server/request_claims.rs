@@ -8,13 +8,10 @@ use tokio::sync::OwnedMutexGuard;
 use super::{Server, ServerError, request_id};
 use pannier_raft::Consistency;
 use pannier_state::Command;
-use pannier_state::request_records::{self, Fingerprint, RequestRecord};
+use pannier_state::request_records::{Fingerprint, RequestRecord};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 use pannier_util::sync::lock;
-
-/// From this format level on, a record does not depend on the parameter `wait`. An older leader only knows the request as it was sent.
-const WITHOUT_WAIT_SINCE: u32 = 18;
 
 pub enum Claim {
     /// The request is new, or was interrupted.
@@ -27,8 +24,7 @@ pub enum Claim {
 pub struct Attempt {
     /// The [`request_id`] to run with.
     pub id: u128,
-    /// `None` if a server may not understand records.
-    record: Option<Arc<RequestRecord>>,
+    record: Arc<RequestRecord>,
     is_first: bool,
     _turn: OwnedMutexGuard<()>,
 }
@@ -66,19 +62,12 @@ pub enum ClaimError {
 impl Server {
     /// Decides whether a request has to be carried out. It first waits for the end of another attempt with the same key.
     pub async fn claim_request(&self, fingerprint: Fingerprint) -> Result<Claim, ClaimError> {
-        self.claim_waiting_request(fingerprint, fingerprint).await
-    }
-
-    /// Like [`Self::claim_request`], for a request whose parameter `wait` is no part of the write. `fingerprint` covers the request as it
-    /// was sent, and `without_wait` has the same key. A record with either of them belongs to the request.
-    pub async fn claim_waiting_request(&self, fingerprint: Fingerprint, without_wait: Fingerprint) -> Result<Claim, ClaimError> {
-        debug_assert_eq!(fingerprint.key, without_wait.key);
         let turn = self.running_requests.lock(fingerprint.key).await;
         self.raft().read_barrier(Consistency::Lease).await.map_err(ServerError::from)?;
         let state = self.store().load();
         let now = Timestamp::now();
         if let Some((index, record)) = state.request_records().get(fingerprint.key, now) {
-            if record.fingerprint != fingerprint && record.fingerprint != without_wait {
+            if record.fingerprint != fingerprint {
                 return Err(ClaimError::OtherRequest);
             }
             if let Some(response) = &record.response {
@@ -87,40 +76,29 @@ impl Server {
             if !state.remembers_proposals_after(index) {
                 return Err(ClaimError::UnknownResult);
             }
-            return Ok(Claim::Open(Attempt { id: record.id, record: Some(Arc::clone(record)), is_first: false, _turn: turn }));
+            return Ok(Claim::Open(Attempt { id: record.id, record: Arc::clone(record), is_first: false, _turn: turn }));
         }
-        let began_without_record = state.applied_at(fingerprint.digest).is_some();
-        if began_without_record || !self.raft().can_use_level(request_records::SINCE).await {
-            // During an upgrade, the digest is the id. A repetition is then applied once, and a different request is carried out. The
-            // empty proposal makes attempts after the upgrade take the same id.
-            self.propose_with_id(fingerprint.digest, Command::Noop).await?;
-            return Ok(Claim::Open(Attempt { id: fingerprint.digest, record: None, is_first: !began_without_record, _turn: turn }));
-        }
-        let ignores_wait = without_wait != fingerprint && self.raft().can_use_level(WITHOUT_WAIT_SINCE).await;
-        let fingerprint = if ignores_wait { without_wait } else { fingerprint };
         let record = Arc::new(RequestRecord { fingerprint, id: random_u128(), at: now, response: None });
         self.propose_preparation(Command::RecordRequest { record: Arc::clone(&record) }).await?;
-        Ok(Claim::Open(Attempt { id: record.id, record: Some(record), is_first: true, _turn: turn }))
+        Ok(Claim::Open(Attempt { id: record.id, record, is_first: true, _turn: turn }))
     }
 
     /// Stores the response of a successful attempt. If this fails, a repetition continues the request, and finds nothing left to write.
     pub async fn record_response(&self, attempt: Attempt, response: Vec<u8>) -> Result<(), ServerError> {
-        let Some(record) = attempt.record else { return Ok(()) };
-        let record = Arc::new(RequestRecord { response: Some(response), ..*record });
+        let record = Arc::new(RequestRecord { response: Some(response), ..*attempt.record });
         self.propose_preparation(Command::RecordRequest { record }).await
     }
 
     /// Frees the key of a request that was refused, so that the client can correct the request. A request with an effect keeps its key.
     pub async fn release_request(&self, attempt: Attempt) -> Result<(), ServerError> {
-        let Some(record) = attempt.record else { return Ok(()) };
         if !attempt.is_first || self.has_written(attempt.id) {
             return Ok(());
         }
-        self.propose_preparation(Command::ForgetRequest { key: record.fingerprint.key }).await
+        self.propose_preparation(Command::ForgetRequest { key: attempt.record.fingerprint.key }).await
     }
 
     /// Whether the first write of the request with this [`request_id`] was applied.
-    pub fn has_written(&self, id: u128) -> bool {
+    fn has_written(&self, id: u128) -> bool {
         self.store().load().applied_at(request_id::first_proposal_of(id)).is_some()
     }
 }

@@ -4,7 +4,7 @@ use super::{Server, ServerError};
 use pannier_model::acl::AclBootstrap;
 use pannier_model::security::SecurityChange;
 use pannier_state::Command;
-use pannier_state::objects::{Object as _, Write};
+use pannier_state::objects::Write;
 
 impl Server {
     /// Proposes the change and returns its index.
@@ -13,10 +13,10 @@ impl Server {
     }
 
     /// Decides whether `POST /v1/acl/bootstrap` will work. Called before the security of a new cluster is initialized, possibly again after
-    /// a restart with another setting. It stays closed if a server runs an earlier release.
+    /// a restart with another setting.
     pub async fn prepare_bootstrap(&self, is_open: bool) -> Result<(), ServerError> {
         let was_open = self.store().load().object::<AclBootstrap>(&()).is_some_and(|bootstrap| bootstrap.is_open);
-        if is_open != was_open && self.raft().all_understand(AclBootstrap::SINCE).await.is_ok() {
+        if is_open != was_open {
             self.propose(Write::put(AclBootstrap { is_open, ..AclBootstrap::default() }).into()).await?;
         }
         Ok(())

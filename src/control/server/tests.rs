@@ -111,10 +111,10 @@ impl Lone {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_server_can_return_to_level_17_after_a_volume_of_a_project() {
+async fn a_single_server_can_return_to_the_previous_release_after_a_volume_of_a_project() {
     let lone = Lone::start().await;
     lone.server.record_level_before_volume().await.unwrap();
-    assert_eq!(lone.server.raft().level_in_use(), 17);
+    assert_eq!(lone.server.raft().level_in_use(), pannier_codec::PREVIOUS_LEVEL);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

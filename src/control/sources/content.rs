@@ -32,11 +32,11 @@ pub(super) struct Content {
 }
 
 impl Content {
-    fn new(commit: Commit, directory: Directory, state: &State, can_release: bool) -> Self {
+    fn new(commit: Commit, directory: Directory, state: &State) -> Self {
         let mut defaults = BTreeMap::new();
         for key in directory.objects.iter().filter_map(|object| object.model()?.project_key()) {
-            let implied = state.project_defaults(&key, can_release);
-            defaults.insert(key, implied.defaults);
+            let implied = state.project_defaults(&key);
+            defaults.insert(key, implied);
         }
         Self { commit, directory, defaults }
     }
@@ -45,7 +45,7 @@ impl Content {
     pub(super) fn is_outdated(&self, state: &State) -> bool {
         self.directory.objects.iter().filter_map(|object| object.model()).any(|job| {
             let Some(key) = job.project_key().filter(|key| state.has_traces_of_project(key)) else { return false };
-            let current = state.project_defaults(&key, true).defaults;
+            let current = state.project_defaults(&key);
             current != Defaults::of_job(job) && self.defaults.get(&key) != Some(&current)
         })
     }
@@ -181,16 +181,15 @@ async fn fetch_and_read(
         options.preview =
             Some(directory::Preview { project: source.name.to_string(), host: preview.host.to_string(), template, environment });
     }
-    let can_release = Box::pin(context.server.can_release()).await;
     // The closure owns the checkout, so that the removal of its files blocks no other task either.
     let read = pannier_util::blocking::run(move || {
         let mut directory = checkout.read(&options);
         for project in &directory.undecided_projects {
             let key = JobKey::new(directory.namespace.as_str(), project.as_str());
-            options.note_defaults(project, state.project_defaults(&key, can_release));
+            options.note_defaults(project, state.project_defaults(&key));
         }
         directory.apply_defaults(&options);
-        let content = Content::new(checkout.commit().clone(), directory, &state, can_release);
+        let content = Content::new(checkout.commit().clone(), directory, &state);
         drop(checkout);
         content
     });

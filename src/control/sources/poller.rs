@@ -18,7 +18,7 @@ use pannier_gitops::git::GitError;
 use pannier_gitops::plan::{Kind, RemovedJob};
 use pannier_gitops::{apply, release};
 use pannier_model::project_release::ProjectRelease;
-use pannier_model::source::{AppliedCommit, Source, SourceJobState, SourceOwner, SourceStatus, SyncCause, SyncOptions, SyncStage};
+use pannier_model::source::{AppliedCommit, Source, SourceJobState, SourceOwner, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
 use pannier_raft::Consistency;
 use pannier_state::objects::Write;
@@ -99,13 +99,7 @@ impl Poller {
     /// Returns the time until the next poll.
     async fn poll(&mut self, is_requested: bool, options: SyncOptions) -> Duration {
         let mut progress = Progress { status: self.source.status.clone(), commit: None, again_after: None };
-        let mut outcome = self.sync(&mut progress, is_requested, options).boxed().await;
-        if let Err(failure) = &mut outcome
-            && failure.cause.is_some()
-            && !self.context.server.raft().can_use_level(SyncCause::SINCE).boxed().await
-        {
-            failure.cause = None;
-        }
+        let outcome = self.sync(&mut progress, is_requested, options).boxed().await;
         let is_throttled = outcome.as_ref().is_err_and(|failure| failure.is_throttled);
         self.throttled = if is_throttled { self.throttled.saturating_add(1) } else { 0 };
         let (source, Progress { mut status, commit, again_after }) = (&self.source, progress);

@@ -10,7 +10,6 @@ use super::{Caller, Failure, Owners, ReleaseOrder, Released, Routes, WAITS_FOR_T
 use pannier_gitops::apply;
 use pannier_gitops::directory::Directory;
 use pannier_gitops::plan::{Kind, Step};
-use pannier_model::actor::Actor;
 use pannier_model::source::{Source, SourceJobState, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
 use pannier_server::Server;
@@ -96,8 +95,7 @@ impl Writer<'_> {
 
     /// Writes the jobs with parked routes. The steps become those that give them their routes.
     async fn park(&self, steps: &mut [Step]) -> Result<(), Failure> {
-        let can_store_flag = self.server.raft().can_use_level(Actor::PARKING_SINCE).boxed().await;
-        let caller = Caller { source: self.source, actor: Arc::new(self.caller.actor.parking(can_store_flag)) };
+        let caller = Caller { source: self.source, actor: Arc::new(self.caller.actor.parking()) };
         let released = self.release(&caller, steps, Routes::Parked).boxed().await?;
         for step in steps {
             if let Some(response) = &released {
@@ -138,12 +136,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// `None` if the steps have to be written one by one: they are no Compose project, or a server cannot store releases yet.
+    /// `None` if the steps have to be written one by one, because they are no Compose project.
     async fn release(&self, caller: &Caller<'_>, steps: &[Step], routes: Routes) -> Result<Option<Released>, Failure> {
         let Some(project) = &steps[0].project else { return Ok(None) };
-        if !self.server.can_release().boxed().await {
-            return Ok(None);
-        }
         let parks = routes == Routes::Parked;
         let order = ReleaseOrder {
             directory: self.directory,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use pannier_model::project::{Defaults, ImpliedDefaults};
+use pannier_model::project::Defaults;
 use pannier_model::{Job, Task, TaskGroup};
 
 /// The keys in a task's `meta` that record the node of its binds, and the project's directory there.
@@ -15,8 +15,6 @@ pub const DIRECTORY_KEY: &str = "compose_directory";
 pub struct Target {
     /// What the project gets if its files do not say. `None`: those of a new project.
     pub defaults: Option<Defaults>,
-    /// See [`ImpliedDefaults::awaits_upgrade`].
-    pub awaits_upgrade: bool,
     /// `None` if nobody has asked the cluster.
     pub nodes: Option<Nodes>,
     /// The node that has the project's binds, and the directory there at which relative ones begin.
@@ -52,8 +50,6 @@ pub struct Target {
     pub services_with_earlier_reservations: BTreeSet<String>,
     /// The services that run on any node.
     pub spread_services: BTreeSet<String>,
-    /// Some agents run such a release, so all services get that form.
-    pub is_earlier_cluster: bool,
     /// The project runs without separate networks, and others may rely on reaching it.
     pub is_open: bool,
     /// The caller pushes the [`crate::Content`] of the project.
@@ -110,11 +106,6 @@ pub struct Nodes {
 }
 
 impl Target {
-    pub fn note_defaults(&mut self, implied: ImpliedDefaults) {
-        self.defaults = Some(implied.defaults);
-        self.awaits_upgrade = implied.awaits_upgrade;
-    }
-
     /// The variable that remembers where a project's binds are after its stopped job was collected. No service can have this name.
     pub fn home_path(project: &str) -> String {
         format!("nomad/jobs/{project}/~binds")

@@ -148,23 +148,12 @@ impl Call {
         if self.body.iter().all(u8::is_ascii_whitespace) {
             return Err(ApiError::bad_request("Request body is empty"));
         }
-        self.json_value().map_err(|error| match error {
+        // The body may be a file that was saved on Windows, as with `curl -d @job.json`.
+        let text = text_file::decode(&self.body).map_err(|error| undecodable(format!("{error}{}", other_format(&self.body))))?;
+        self.budget.parse(text.as_bytes()).map_err(|error| match error {
             BodyError::Undecodable(error) => undecodable(format!("{error}{}", other_format(&self.body))),
             other => ApiError::from(other),
         })
-    }
-
-    /// Parses the body, which may be a file that was saved on Windows, as with `curl -d @job.json`.
-    fn json_value(&self) -> Result<Value, BodyError> {
-        // The conversion copies the body several times. It only helps with byte order marks, UTF-16 and a final Ctrl-Z.
-        let may_convert = || self.body.iter().any(|byte| matches!(byte, 0xef | 0 | 0x1a));
-        match self.budget.parse(&self.body) {
-            Err(error @ BodyError::Undecodable(_)) if may_convert() => {
-                let text = text_file::source(&self.body).map_err(|_| error)?;
-                self.budget.parse(text.as_bytes())
-            }
-            result => result,
-        }
     }
 
     /// As [`Self::json`]. An empty body gives the default.

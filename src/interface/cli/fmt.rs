@@ -87,7 +87,7 @@ impl FmtArgs {
 
     /// Formats one file. Returns true if it was not in the canonical layout.
     fn file(&self, path: &Path) -> anyhow::Result<bool> {
-        let saved = std::fs::read(path).and_then(|bytes| Ok(text_file::decode(&bytes)?));
+        let saved = std::fs::read(path).and_then(|bytes| Ok(text_file::decode(&bytes)?.into_owned()));
         let saved = saved.with_context(|| format!("cannot read {:?}", path.display()))?;
         let text = text_file::normalize(&saved);
         let formatted = formatted(&text, &path.display().to_string())?;

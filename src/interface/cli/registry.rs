@@ -9,16 +9,13 @@ use serde::Serialize;
 
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
-use crate::output::{note, print, show};
+use crate::output::{print, show};
 use crate::stdin;
 use crate::table::Table;
 use pannier_client::{Client, ClientError};
 use pannier_model::registry_login::{self, CLUSTER_NAMESPACE, OF_CLUSTER, OF_NAMESPACE, PASSWORD, USERNAME};
 use pannier_wire::types::images::{ImagePullRequest, NodeImage};
 use pannier_wire::types::variable::Variable;
-
-/// Part of the error with which servers before 0.17 refuse the variable of a login with a path.
-const PATH_REFUSED: &str = "there are only logins of registries";
 
 #[derive(Subcommand)]
 pub enum RegistryCommand {
@@ -185,22 +182,12 @@ impl Registry {
 impl LoginArgs {
     async fn run(self) -> anyhow::Result<()> {
         let scope = parse_scope(&self.registry.host)?;
-        let (client, path, mut name) = self.registry.locate(&scope)?;
+        let (client, path, name) = self.registry.locate(&scope)?;
         ensure!(!std::io::stdin().is_terminal(), "the password is read from standard input: add `< FILE` to the command");
         let password = stdin::read_text().await?.trim().to_owned();
         ensure!(!password.is_empty(), "standard input has no password, so nothing was stored");
         let items = [(USERNAME.to_owned(), self.username), (PASSWORD.to_owned(), password)].into();
-        let mut variable = Variable { path, items: Some(items), ..Variable::default() };
-        let written = client.write_variable(&variable, None).await;
-        match written {
-            Ok(_) => {}
-            Err(error) if error.to_string().contains(PATH_REFUSED) => {
-                note("Servers before 0.17 keep one login for each host. This one replaces any earlier login for the host.");
-                (_, variable.path, name) = self.registry.locate(host_of(&scope))?;
-                client.write_variable(&variable, None).await?;
-            }
-            Err(error) => return Err(error.into()),
-        }
+        client.write_variable(&Variable { path, items: Some(items), ..Variable::default() }, None).await?;
         Ok(print(&format!("The login for {name} is stored. The nodes use it from their next pull on."))?)
     }
 }

@@ -21,7 +21,7 @@ pub async fn read_to_end() -> io::Result<Vec<u8>> {
 /// # Errors
 /// When it cannot be read, or is no text.
 pub async fn read_text() -> anyhow::Result<String> {
-    pannier_util::text_file::decode(&read_to_end().await?).context("standard input is no text")
+    Ok(pannier_util::text_file::decode(&read_to_end().await?).context("standard input is no text")?.into_owned())
 }
 
 /// Asks the user a question. `None` if there is no terminal. An empty response means no.

@@ -7,9 +7,12 @@ use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
 
 use super::address::Address;
 use pannier_util::clock::Timestamp;
+use pannier_util::version::Release;
 use pannier_wire::TOKEN_NOT_FOUND;
-use pannier_wire::project::{PROJECT_NOT_FOUND, RELEASE_NOT_FOUND};
 use pannier_wire::{INVALID_TOKEN_HEADER, KnownError, MISSING_CAPABILITY_HEADER, PERMISSION_DENIED};
+
+/// How the response of a released agent begins if it does not know a path. It has no code for that.
+const UNKNOWN_ROUTE: &str = "no such endpoint";
 
 const NEW_TOKEN: &str = "get a new one with `pannier login` or from an operator, and put it into NOMAD_TOKEN or -token";
 
@@ -43,6 +46,9 @@ pub enum ClientError {
     /// The agent sent an error response.
     #[error("{} ({code}){}", message.trim(), way_out(message))]
     Status { code: u16, message: String },
+
+    #[error("the servers run a pannier before {}: upgrade them, or use their own command. See `pannier docs upgrades`", Release::PREVIOUS)]
+    OutdatedServers,
 
     /// The agent responded that the cluster has no leader. The explanation names the servers that are missing.
     #[error("{explanation} (503)")]
@@ -85,14 +91,12 @@ impl ClientError {
         matches!(self, Self::Status { code: 404, .. })
     }
 
-    /// For a call about projects: whether the agent does not have these routes, or the servers cannot store releases yet.
-    pub fn lacks_releases(&self) -> bool {
-        match self {
-            Self::Status { code: 404, message } => ![PROJECT_NOT_FOUND, RELEASE_NOT_FOUND].contains(&message.trim()),
-            Self::Status { code, .. } => matches!(code, 405 | 501),
-            // An agent asks for this capability before it says that a route does not exist.
-            Self::Denied { missing_capability, .. } => missing_capability.split(' ').next() == Some("agent-read"),
-            _ => false,
+    /// For a call of a route that earlier releases lack: says so instead of their refusal.
+    pub(crate) fn or_outdated(self) -> Self {
+        match &self {
+            Self::Status { code: 404, message } if message.starts_with(UNKNOWN_ROUTE) => Self::OutdatedServers,
+            Self::Status { code: 405 | 501, .. } => Self::OutdatedServers,
+            _ => self,
         }
     }
 

@@ -41,12 +41,9 @@ impl Client {
         self.put(ApiRequest::new(Method::PUT, &["node", id, "drain"]), request).await
     }
 
-    /// Has the leader move the node's volumes, and then start the drain. `None` if an agent is too old for that.
-    pub async fn drain_node_with_volumes(&self, id: &str, request: &NodeDrainRequest) -> Result<Option<NodeUpdateResponse>, ClientError> {
-        match self.put(ApiRequest::new(Method::PUT, &["node", id, "drain", "with-volumes"]), request).await {
-            Err(ClientError::Status { code: 404 | 405 | 501, .. }) => Ok(None),
-            response => response.map(Some),
-        }
+    /// Has the leader move the node's volumes, and then start the drain.
+    pub async fn drain_node_with_volumes(&self, id: &str, request: &NodeDrainRequest) -> Result<NodeUpdateResponse, ClientError> {
+        self.put(ApiRequest::new(Method::PUT, &["node", id, "drain", "with-volumes"]), request).await.map_err(ClientError::or_outdated)
     }
 
     pub async fn set_node_eligibility(&self, id: &str, eligible: bool) -> Result<NodeUpdateResponse, ClientError> {
@@ -59,20 +56,14 @@ impl Client {
         self.fetch(ApiRequest::get(&["node", id, "maintenance"])).await
     }
 
-    /// Starts a maintenance, or returns the one in progress. `None` if an agent is too old for that.
-    pub async fn start_node_maintenance(&self, id: &str) -> Result<Option<NodeMaintenance>, ClientError> {
-        match self.fetch(ApiRequest::new(Method::PUT, &["node", id, "maintenance"])).await {
-            Err(ClientError::Status { code: 405 | 501, .. }) => Ok(None),
-            response => response.map(Some),
-        }
+    /// Starts a maintenance, or returns the one in progress.
+    pub async fn start_node_maintenance(&self, id: &str) -> Result<NodeMaintenance, ClientError> {
+        self.fetch(ApiRequest::new(Method::PUT, &["node", id, "maintenance"])).await.map_err(ClientError::or_outdated)
     }
 
-    /// Cancels a maintenance that is in progress. An agent that is too old for that cancels nothing.
+    /// Cancels a maintenance that is in progress.
     pub async fn cancel_node_maintenance(&self, id: &str) -> Result<MaintenanceCancellation, ClientError> {
-        match self.fetch(ApiRequest::new(Method::DELETE, &["node", id, "maintenance"])).await {
-            Err(ClientError::Status { code: 405, .. }) => Ok(MaintenanceCancellation { cancelled: false }),
-            response => response,
-        }
+        self.fetch(ApiRequest::new(Method::DELETE, &["node", id, "maintenance"])).await.map_err(ClientError::or_outdated)
     }
 
     pub async fn purge_node(&self, id: &str) -> Result<NodeUpdateResponse, ClientError> {

@@ -18,7 +18,7 @@ impl Client {
 
     /// The project need not exist.
     pub async fn project_defaults(&self, name: &str) -> Result<ProjectDefaults, ClientError> {
-        self.fetch(ApiRequest::get(&["project", name, "defaults"])).await
+        self.fetch(ApiRequest::get(&["project", name, "defaults"])).await.map_err(ClientError::or_outdated)
     }
 
     /// Waits until the project is newer than `index`. Health also changes with time alone, so `wait` should be short.
@@ -39,7 +39,8 @@ impl Client {
     /// Returns when the release is stored. The leader then finishes or undoes it.
     pub async fn submit_release(&self, name: &str, request: &ReleaseRequest) -> Result<ReleaseResponse, ClientError> {
         // The parameter keeps a dry run out of the audit log.
-        self.put(ApiRequest::new(Method::PUT, &["project", name, "releases"]).flag("dry_run", request.dry_run), request).await
+        let call = ApiRequest::new(Method::PUT, &["project", name, "releases"]).flag("dry_run", request.dry_run);
+        self.put(call, request).await.map_err(ClientError::or_outdated)
     }
 
     pub async fn cancel_release(&self, name: &str, number: u64) -> Result<ProjectRelease, ClientError> {

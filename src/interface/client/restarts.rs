@@ -8,20 +8,13 @@ use super::{ApiRequest, Client, ClientError, Indexed};
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest};
 
 impl Client {
-    /// Starts a restart. `None` if a server is too old for this request, so that the caller has to restart each allocation.
-    pub async fn restart_job(&self, id: &str, request: &JobRestartRequest) -> Result<Option<JobRestart>, ClientError> {
+    pub async fn restart_job(&self, id: &str, request: &JobRestartRequest) -> Result<JobRestart, ClientError> {
         let mut path = vec!["job", id, "restart"];
-        // A leader of 0.17 would ignore these fields.
+        // A leader of 0.17 would ignore these fields. It refuses this path.
         if request.timeout.is_some() || !request.nodes.is_empty() {
             path.push("extended");
         }
-        match self.put(ApiRequest::new(Method::PUT, &path), request).await {
-            Ok(restart) => Ok(Some(restart)),
-            // An earlier release takes the request for the registration of a job `ID/restart`. A newer leader responds with 501.
-            Err(ClientError::Status { code: 400 | 501, .. }) => Ok(None),
-            Err(ClientError::Denied { missing_capability, .. }) if !missing_capability.starts_with("alloc-lifecycle") => Ok(None),
-            Err(error) => Err(error),
-        }
+        self.put(ApiRequest::new(Method::PUT, &path), request).await.map_err(ClientError::or_outdated)
     }
 
     /// The latest restart of each cause. The requested one comes first.

@@ -124,9 +124,6 @@ impl AccessControl {
         if !matches!(origin, Origin::Server) {
             request.headers_mut().remove(FORWARDED);
         }
-        if !matches!(origin, Origin::Server | Origin::Node(_)) {
-            crate::repetition::header::mark_as_of_client(request.headers_mut());
-        }
         let target = Target::of(&request);
         let admitted = match origin {
             Origin::Network => {

@@ -25,7 +25,6 @@ use pannier_rpc::RemoteLink;
 use pannier_server::Server;
 use pannier_state::{State, Store};
 use pannier_util::clock::Timestamp;
-use pannier_wire::types::acl::AclToken;
 
 /// Nodes up to this format level do not ask. They read [`OWN_TOKEN`], and take every client token for `read` or `submit`.
 const LAST_LEVEL_WITHOUT_QUESTIONS: u32 = 4;
@@ -84,10 +83,6 @@ impl Question {
 pub async fn ask(link: &RemoteLink, question: &Question, headers: &HeaderMap) -> Option<Verdict> {
     let body = Body::from(serde_json::to_vec(question).unwrap_or_default());
     let response = ask_servers(link, with_token(Method::PUT, AUTHORIZE, headers, body)).await?;
-    // A server of an earlier release does not know the path.
-    if matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
-        return built_in_access(link, headers).await.map(Verdict::Level);
-    }
     json(response).await
 }
 
@@ -152,18 +147,6 @@ async fn decide(target: &Target, principal: &Principal, store: &Store) -> Verdic
         Err(error) if error.status == StatusCode::NOT_FOUND => Verdict::NotFound(error.message),
         Err(_) => Verdict::Denied,
     }
-}
-
-/// Earlier servers have only the built-in policies, so the names of a token's policies tell its rights.
-async fn built_in_access(link: &RemoteLink, headers: &HeaderMap) -> Option<Access> {
-    let token: AclToken = json(ask_servers(link, with_token(Method::GET, OWN_TOKEN, headers, Body::empty())).await?).await?;
-    Some(if token.r#type == "management" {
-        Access::Manage
-    } else if token.policies.iter().any(|policy| policy == "submit") {
-        Access::Submit
-    } else {
-        Access::Read
-    })
 }
 
 fn with_token(method: Method, path: &'static str, headers: &HeaderMap, body: Body) -> Request<Body> {

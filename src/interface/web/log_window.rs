@@ -46,8 +46,7 @@ pub async fn read(context: &PageContext, query: &Query<'_>) -> Window {
     let mut reader = Reader { context, query, deadline, window: Window::default() };
     let time = |name: &str, at: Timestamp| format!("&{name}={}", encoded_segment(&at.rfc3339()));
     let since = time("since", query.at.map_or(query.since, |at| at.min(query.since)));
-    // The links of earlier releases have other ids.
-    let line = Some(query.line).filter(|line| line.starts_with(|letter: char| letter.is_ascii_digit()) && line.split('.').count() > 5);
+    let line = Some(query.line).filter(|line| !line.is_empty());
     let (range, count) = match query.at {
         Some(at) if line.is_none() => (format!("{since}{}", time("until", at)), MAX_LINES / 2),
         Some(_) => (since.clone(), MAX_LINES / 2),

@@ -16,9 +16,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const TURN_ATTEMPTS: u32 = 150;
 const TURN_INTERVAL: Duration = Duration::from_secs(2);
 
-const UPGRADING: &str =
-    "the servers are being upgraded, and cannot store releases yet. Until then, `pannier compose up` and `pannier compose env set` work";
-
 fn address(key: &JobKey, rest: &str) -> String {
     format!("/v1/project/{}{rest}?namespace={}", encoded_segment(&key.id), encoded_segment(&key.namespace))
 }
@@ -46,13 +43,7 @@ pub async fn release(context: &PageContext, key: &JobKey, number: u64) -> Result
 }
 
 pub async fn submit(context: &PageContext, key: &JobKey, request: &ReleaseRequest) -> Result<ReleaseResponse, RequestError> {
-    let response = match Box::pin(submit_in_turn(context, key, request)).await {
-        // An older leader lacks the route.
-        Err(error) if matches!(error.status, StatusCode::NOT_IMPLEMENTED | StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => {
-            return Err(RequestError { message: UPGRADING.to_owned(), ..error });
-        }
-        other => other?,
-    };
+    let response = Box::pin(submit_in_turn(context, key, request)).await?;
     // The next page shows this server's state, which may lack a new project.
     let store = &context.site.store;
     let mut applied = store.watch_applied();

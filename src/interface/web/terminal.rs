@@ -52,7 +52,7 @@ pub fn page(context: &PageContext, form: &Form) -> Result<Markup, RequestError> 
     let id: AllocId = form.needed("allocation")?.parse().map_err(|_| RequestError::bad("invalid allocation ID"))?;
     let row = context.state.allocation(id).ok_or_else(|| RequestError::bad("the instance no longer exists"))?;
     let (task, text) = (form.needed("task")?, form.needed("command")?);
-    let words = words(text).ok_or_else(|| RequestError::bad("the command has an unclosed quotation mark"))?;
+    let words = shell_words::split(text).map_err(|_| RequestError::bad("the command has an unclosed quotation mark"))?;
     let command = serde_json::to_string(&words).map_err(|error| RequestError::bad(error.to_string()))?;
     let address =
         format!("/ui/terminal/{id}?task={}&command={}&proof={}", encoded_segment(task), encoded_segment(&command), context.form_proof());
@@ -66,28 +66,6 @@ pub fn page(context: &PageContext, form: &Form) -> Result<Markup, RequestError> 
         script src=(assets::TERMINAL.address()) type="module" {}
     };
     Ok(layout::still(context, &format!("{task} of {}", row.name()), "/ui/jobs", &content))
-}
-
-/// Splits a command line like a shell, without expansions. `None` if a quotation mark is not closed.
-fn words(text: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        match quote {
-            Some(end) if character == end => quote = None,
-            None if character == '\'' || character == '"' => {
-                quote = Some(character);
-                word.get_or_insert_default();
-            }
-            None if character.is_whitespace() => words.extend(word.take()),
-            _ => {
-                let is_escape = character == '\\' && quote != Some('\'');
-                word.get_or_insert_default().push(if is_escape { characters.next().unwrap_or('\\') } else { character });
-            }
-        }
-    }
-    words.extend(word);
-    quote.is_none().then_some(words)
 }
 
 #[derive(Deserialize)]
@@ -133,22 +111,4 @@ fn error_output(problem: &str) -> Response {
     let mut line = serde_json::to_vec(&ExecOutputFrame { stderr: Some(stream), ..ExecOutputFrame::default() }).unwrap_or_default();
     line.push(b'\n');
     Body::from(line).into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_is_taken_apart_as_by_a_shell() {
-        for (text, expected) in [
-            ("/bin/sh", Some(vec!["/bin/sh"])),
-            ("  ls  -l ", Some(vec!["ls", "-l"])),
-            ("sh -c 'echo \"a b\" \\n'", Some(vec!["sh", "-c", "echo \"a b\" \\n"])),
-            ("a\\ b \"c \\\" d\"e ''", Some(vec!["a b", "c \" de", ""])),
-            ("sh -c 'echo", None),
-        ] {
-            assert_eq!(words(text), expected.map(|words| words.into_iter().map(str::to_owned).collect()), "{text}");
-        }
-    }
 }

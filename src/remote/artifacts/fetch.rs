@@ -139,21 +139,6 @@ impl Fetcher {
         place(&self.placer, &placement, input).await.map_err(|problem| ArtifactError { artifact: downloaded.shown, problem })
     }
 
-    /// Unpacks a tar archive of another agent into `directory`. Keeps the owners, modes and times of the files.
-    pub async fn unpack(&self, archive: File, directory: &Path) -> Result<(), String> {
-        let placement = Placement {
-            root: directory.to_owned(),
-            destination: PathBuf::new(),
-            one_file: false,
-            content: Content::AllocationData,
-            directory: String::new(),
-            owner: None,
-            max_bytes: u64::MAX,
-            max_entries: u64::MAX,
-        };
-        place(&self.placer, &placement, Input::File(archive)).await.map_err(|problem| problem.to_string())
-    }
-
     /// Unpacks a user's tar archive, compressed or not, with the limits of artifacts.
     pub async fn unpack_tar(&self, archive: File, destination: &Destination) -> Result<(), String> {
         let placement = Placement {

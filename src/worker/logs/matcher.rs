@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
 use crate::{Chunk, Query};
-use pannier_util::cancellation::Cancellation;
 
 /// The time of a search is proportional to the text times the size of the compiled pattern. These limits bound the second factor.
 const MAX_PATTERN: usize = 1000;
@@ -67,7 +67,7 @@ impl Matcher {
     ///
     /// A block without a match is skipped, which is much faster than a search in each line. The extent of a match is never asked for:
     /// with a pattern such as `a([^;]*b)?`, that would read the rest of the text again for each line.
-    pub(crate) fn find(&self, chunk: &Chunk, cancellation: &Cancellation) -> Vec<Range<usize>> {
+    pub(crate) fn find(&self, chunk: &Chunk, cancellation: &CancellationToken) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         let mut start = 0;
         while start < chunk.data.len() && !cancellation.is_cancelled() {
@@ -86,7 +86,6 @@ impl Matcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pannier_util::cancellation::CancelOnDrop;
 
     fn matcher(pattern: &str) -> Matcher {
         Matcher::new(&Query { pattern: pattern.into(), ..Query::default() }).unwrap()
@@ -103,16 +102,15 @@ mod tests {
         for pattern in ["request([^;]*retry)?", "777 done$", r"done\sINFO", "^$", ""] {
             let matcher = matcher(pattern);
             let expected: Vec<_> = chunk.lines_from(0).filter(|line| matcher.matches(&chunk.data[line.clone()])).collect();
-            assert!(matcher.find(&chunk, &Cancellation::default()) == expected, "{pattern}");
+            assert!(matcher.find(&chunk, &CancellationToken::default()) == expected, "{pattern}");
         }
     }
 
     #[test]
     fn a_search_ends_when_nobody_waits_for_it() {
-        let waiting = CancelOnDrop::default();
-        let cancellation = waiting.cancellation();
+        let cancellation = CancellationToken::new();
         assert_eq!(matcher("done").find(&chunk(3), &cancellation).len(), 3);
-        drop(waiting);
+        cancellation.cancel();
         assert!(matcher("done").find(&chunk(3), &cancellation).is_empty());
     }
 }

@@ -7,9 +7,10 @@ use std::ops::Range;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use tokio_util::sync::CancellationToken;
+
 use crate::query::{MAX_BYTES, MAX_RUNS};
 use crate::{Chunk, Content, ContextLine, Extent, Key, Line, MAX_CONTEXT, MAX_LINES, Matcher, Page, Part, Query, Run, Stream};
-use pannier_util::cancellation::Cancellation;
 use pannier_util::clock::Timestamp;
 
 /// A page ends after the first time if it has a line, and after the second one in any case.
@@ -34,7 +35,7 @@ type Place = (String, String, Stream, u64, u64);
 pub struct Search<'a> {
     query: &'a Query,
     matcher: Matcher,
-    cancellation: Cancellation,
+    cancellation: CancellationToken,
     /// Each with the key at or after which its lines begin, in the direction of the query.
     parts: Vec<(Key, Part)>,
     /// The positions in `parts`.
@@ -44,12 +45,19 @@ pub struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub fn new(query: &'a Query, matcher: Matcher) -> Self {
-        Self { query, matcher, cancellation: Cancellation::default(), parts: Vec::new(), by_stream: OnceLock::new(), page: Page::default() }
+        Self {
+            query,
+            matcher,
+            cancellation: CancellationToken::default(),
+            parts: Vec::new(),
+            by_stream: OnceLock::new(),
+            page: Page::default(),
+        }
     }
 
     /// Lets the search end early. Its page is then incomplete, and must not be used.
     #[must_use]
-    pub fn until(self, cancellation: Cancellation) -> Self {
+    pub fn until(self, cancellation: CancellationToken) -> Self {
         Self { cancellation, ..self }
     }
 

@@ -99,7 +99,7 @@ pub struct AlertRecord {
     pub sent: Vec<Timestamp>,
     /// Why the last attempt has failed.
     pub failure: Option<Text>,
-    /// Oldest first. Empty below the format level [`DeferredMail::SINCE`].
+    /// Oldest first.
     #[serde(default)]
     pub deferred: Vec<DeferredMail>,
 }
@@ -116,10 +116,6 @@ pub struct DeferredMail {
     pub deferred_at: Timestamp,
     /// The failure of the channel that ends with the delivery. `None` if a recipient will never get the mail.
     pub failure: Option<Text>,
-}
-
-impl DeferredMail {
-    pub const SINCE: u32 = 15;
 }
 
 /// A condition that has lasted for its waiting time. It stays in the record until its end was sent.

@@ -74,28 +74,20 @@ kinds! {
     OpenToLocalUsers "open-to-local-users" 6,
     StartsFailing "starts-failing" 2,
     SiteWaiting "site-waiting" 0,
+    NodeOutdated "node-outdated" 1,
 }
 
 impl ConditionKind {
     /// An alert is stored with its kind, and servers below this format level cannot read it.
     pub fn level(self) -> u32 {
-        match self {
-            kind if kind < Self::VolumeConflict => 1,
-            Self::VolumeConflict | Self::NodeCloned => 9,
-            Self::LogDeliveryFailing => 13,
-            Self::StandbyFailing | Self::VolumeFailedOver | Self::AddressFailing | Self::HostMaintenance => 14,
-            Self::ApprovalNeeded | Self::DataUnprotected => 15,
-            Self::RestartHalted | Self::NodeReverted | Self::WindowsMissed | Self::PortBlocked => 17,
-            Self::OpenToLocalUsers | Self::SiteWaiting | Self::StartsFailing => 18,
-            _ => 10,
-        }
+        if self == Self::NodeOutdated { 19 } else { 18 }
     }
 
     /// The other kinds are warnings: nothing has stopped working yet.
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
-            && !matches!(self, Self::OpenToLocalUsers | Self::StartsFailing)
+            && !matches!(self, Self::OpenToLocalUsers | Self::StartsFailing | Self::NodeOutdated)
             && !matches!(self, Self::ApprovalNeeded | Self::DataUnprotected | Self::NodeReverted | Self::WindowsMissed)
             && !matches!(
                 self,

@@ -275,11 +275,6 @@ pub struct DesiredTransition {
     pub is_requested: bool,
 }
 
-impl DesiredTransition {
-    /// The format level that added `is_requested`.
-    pub const REQUEST_SINCE: u32 = 11;
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentHealth {
     /// `None` until its node or an operator has decided.

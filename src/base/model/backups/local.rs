@@ -10,9 +10,6 @@ use crate::backup_policy::{BackupPolicy, BackupTarget, Retention};
 use crate::volume_backup::{BackupOutcome, BackupRun, BackupSubject, Backups, EndedRun, SavedBackup};
 use crate::{NodeId, Volume};
 
-/// The format level from which the servers know local snapshots.
-pub const SINCE: u32 = 18;
-
 /// A node with this attribute can take them.
 pub const ATTRIBUTE: &str = "storage.local_snapshots";
 

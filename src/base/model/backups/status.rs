@@ -235,9 +235,6 @@ pub enum RunStatus {
 }
 
 impl Backups {
-    /// The format level from which [`Self::restored_at`] is recorded.
-    pub const RESTORED_AT_SINCE: u32 = 17;
-
     pub fn new(subject: BackupSubject, repository: Text, tag: Text, now: Timestamp) -> Self {
         Self {
             subject,
@@ -380,15 +377,7 @@ impl Backups {
     }
 }
 
-impl LeftCopy {
-    /// The format level from which it is recorded.
-    pub const SINCE: u32 = 8;
-}
-
 impl BackupRun {
-    /// The format level from which [`Self::needs_stopped_users`] is recorded.
-    pub const NEEDS_STOPPED_USERS_SINCE: u32 = 17;
-
     pub fn is_restore(&self) -> bool {
         matches!(self.task, BackupTask::Restore { .. })
     }

@@ -6,9 +6,6 @@ use crate::{Job, JobKey, JobType, TaskGroup, Text};
 /// The only port at the address of a group. It stands for all ports and protocols.
 pub const ALL_PORTS: u16 = 0;
 
-/// The first release whose nodes know the aliases of other nodes.
-pub const RELEASE: &str = "0.14.0";
-
 /// Entries of [`Caller::names`]. Earlier releases ignore them, and `allow` cannot name them, because they have a space.
 const ALIAS: &str = "alias ";
 const NETWORK: &str = "network ";

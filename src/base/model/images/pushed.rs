@@ -83,9 +83,6 @@ impl Targets {
 }
 
 impl PushedImage {
-    /// The format level of [`Self::is_built`].
-    pub const BUILT_SINCE: u32 = 18;
-
     /// Whether all its copies are being removed. Jobs can no longer use it.
     pub fn is_removed(&self) -> bool {
         self.names.is_empty() && self.holders.iter().all(|holder| holder.status == CopyStatus::Removing)

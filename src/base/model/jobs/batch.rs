@@ -11,9 +11,6 @@ use crate::run::{RunCause, RunCounts, RunFailure};
 use crate::{JobKey, Text};
 use pannier_util::clock::Timestamp;
 
-/// The format level that added batches of images, limits, and runs without a job.
-pub const ADMISSION_SINCE: u32 = 18;
-
 /// The most runs that one request starts.
 pub const MAX_RUNS_PER_REQUEST: usize = 10_000;
 

@@ -12,25 +12,6 @@ pub const ONE_OFF_KEY: &str = "compose_one_off";
 /// The values of `type` in the options of a volume that a container mounts from a server.
 pub const REMOTE_FILE_SYSTEMS: [&str; 4] = ["nfs", "nfs4", "cifs", "smb3"];
 
-const NETWORK_KEYS_OF_0_17: [&str; 8] =
-    ["aliases", "gateway", "ip_range", "ipv6_address", "ipv6_subnet", "mac_address", "node_route", "subnet"];
-
-/// The keys that nodes know since 0.12.
-const KEYS_OF_0_12: [&str; 12] = [
-    "cpus",
-    "image_mount",
-    "keep_volumes",
-    "network",
-    "post_start",
-    "pre_stop",
-    "stop_on_success",
-    "task_directories",
-    "tcp_ports",
-    "udp_ports",
-    "volume_setting",
-    "wait_for_exec",
-];
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortProtocol {
     Tcp,
@@ -86,11 +67,6 @@ impl Task {
         let synced = self.config.blocks("volume_setting").iter().flat_map(|block| block.texts("sync_from"));
         mounted.chain(synced).filter(|source| pinned_id(source).is_some())
     }
-
-    pub fn needs_release_0_12(&self) -> bool {
-        matches!(&*self.driver, "docker" | "podman")
-            && (self.network_group().is_some() || KEYS_OF_0_12.iter().any(|key| self.config.get(key).is_some()))
-    }
 }
 
 impl TaskGroup {
@@ -103,13 +79,6 @@ impl TaskGroup {
     /// Whether names, `ping` and a shared network behave as in Docker.
     pub fn has_docker_network(&self) -> bool {
         self.tasks.iter().any(|task| task.config.is_true("docker_network"))
-    }
-
-    /// Whether it has network settings that nodes know since 0.17.
-    pub fn has_networks_of_0_17(&self) -> bool {
-        let mut blocks = self.tasks.iter().flat_map(|task| task.config.blocks("network"));
-        self.tasks.iter().any(|task| task.config.get("docker_network").is_some())
-            || blocks.any(|block| NETWORK_KEYS_OF_0_17.iter().any(|key| block.get(key).is_some()))
     }
 
     /// Those of all its tasks, which share one network namespace.

@@ -56,7 +56,7 @@ pub struct Job {
     pub modify_index: u64,
     /// Index at which this specification was registered.
     pub job_modify_index: u64,
-    /// Who has caused this version. `None` if the cluster had a server below [`Actor::SINCE`] then.
+    /// Who has caused this version. `None` if it was stored below format level 6.
     #[serde(default)]
     pub submitter: Option<Arc<Actor>>,
     /// All instances of all groups run on one node.
@@ -65,7 +65,7 @@ pub struct Job {
     /// One entry for each tag that its tasks follow. The state sets it.
     #[serde(default)]
     pub image_tags: Vec<ImageTag>,
-    /// `None` if the job needs none, or if the cluster had a server below [`Release::SINCE`].
+    /// `None` if the job needs none, or if it was stored below format level 10.
     #[serde(default)]
     pub release: Option<Arc<Release>>,
     /// The steps that handle a failure also get the outputs of failed steps, and of those before skipped ones. All servers must compute

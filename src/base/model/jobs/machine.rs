@@ -9,12 +9,6 @@ use pannier_util::byte_size::{self, Notation};
 /// The default `kill_timeout` of a guest with a boot disk.
 pub const SHUTDOWN_SECONDS: u64 = 60;
 
-/// The keys of `config` that older nodes do not know.
-const KEYS_OF_0_17: &[&str] = &["boot_disk", "disk_size", "bridge", "cdrom", "screen"];
-
-/// The first release whose nodes know `disk` blocks.
-pub const DISK_BLOCK_RELEASE: &str = "0.18.0";
-
 /// The message for [`Task::shares_disk`], after the name of the setting.
 pub const SHARED_BOOT_DISK: &str = "serves one guest, but the group has several instances: give its volume `per_alloc = true`";
 
@@ -139,10 +133,6 @@ impl Task {
         if self.is_machine() { declared_disks(&self.config) } else { Vec::new() }
     }
 
-    pub fn has_disk_blocks(&self) -> bool {
-        self.is_machine() && self.config.get("disk").is_some()
-    }
-
     /// The mount that has a disk, and the disk's path in its volume. References are compared as text.
     pub fn disk_mount(&self, path: &str) -> Option<(&VolumeMount, PathBuf)> {
         let root = Path::new("/");
@@ -169,10 +159,6 @@ impl Task {
     /// Whether the task is a guest whose changes to its image are stored in the allocation.
     pub fn is_disposable_guest(&self) -> bool {
         self.is_machine() && self.boot_disk().is_none() && !self.config.text("image_path").is_empty()
-    }
-
-    pub fn has_machine_keys_of_0_17(&self) -> bool {
-        self.is_machine() && KEYS_OF_0_17.iter().any(|key| self.config.get(key).is_some())
     }
 }
 

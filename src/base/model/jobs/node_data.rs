@@ -30,13 +30,6 @@ impl Task {
         long.chain(short).filter(|name| !name.is_empty())
     }
 
-    /// Whether its mounts have settings that nodes know since 0.17.
-    pub fn has_mounts_of_0_17(&self) -> bool {
-        let mounts = self.config.blocks("mount").iter().chain(self.config.blocks("mounts"));
-        let mut tmpfs_options = mounts.flat_map(|mount| mount.blocks("tmpfs_options"));
-        self.has_operator_paths() || tmpfs_options.any(|options| ["uid", "gid", "noexec"].iter().any(|key| options.get(key).is_some()))
-    }
-
     /// The source of each mount of a container from outside its allocation, and whether the task may write to it.
     pub fn node_mounts(&self) -> Vec<(&str, bool)> {
         let is_own = |source: &str| {

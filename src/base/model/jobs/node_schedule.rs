@@ -6,15 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::task_event::EventBody;
-use crate::{Allocation, ConfigValue, Job, Task, TaskEvent, TaskGroup, TaskState, Text, event_kind};
+use crate::{Allocation, ConfigValue, Task, TaskEvent, TaskGroup, TaskState, Text, event_kind};
 use pannier_util::clock::Timestamp;
 use pannier_util::cron;
-
-/// The format level from which the servers know that a waiting task is healthy.
-pub const SINCE: u32 = 18;
-
-/// The first release whose nodes follow a schedule.
-pub const RELEASE: &str = "0.18.0";
 
 /// The kind of the event that follows a run that has failed, or could not start.
 pub const RUN_FAILED: &str = "Run Failed";
@@ -54,12 +48,6 @@ impl Task {
 impl TaskGroup {
     pub fn has_node_schedule(&self) -> bool {
         self.tasks.iter().any(|task| task.node_schedule().is_some())
-    }
-}
-
-impl Job {
-    pub fn has_node_schedules(&self) -> bool {
-        self.groups.iter().any(TaskGroup::has_node_schedule)
     }
 }
 

@@ -21,9 +21,6 @@ pub const CAPABILITIES_ATTRIBUTE: &str = "driver.docker.allow_caps";
 /// The attribute of a node that allows seccomp profiles to all jobs.
 pub const SECCOMP_PROFILES_ATTRIBUTE: &str = "driver.docker.seccomp_profiles.enabled";
 
-/// The first release whose nodes know [`PRIVILEGES_KEY`].
-pub const PRIVILEGES_RELEASE: &str = "0.18.0";
-
 impl Task {
     /// Every value counts, because it may be computed. The node refuses a computed key.
     pub fn has_operator_paths(&self) -> bool {

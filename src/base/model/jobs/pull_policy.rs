@@ -40,10 +40,6 @@ impl Task {
         !self.forces_pull() && self.config.text("pull_policy").parse::<PullRule>() == Ok(PullRule::Never)
     }
 
-    pub fn has_pre_start(&self) -> bool {
-        !self.config.blocks("pre_start").is_empty()
-    }
-
     /// The images that the steps of `pre_start` have instead of the task's.
     pub fn pre_start_images(&self) -> impl Iterator<Item = &str> {
         self.config.blocks("pre_start").iter().map(|step| step.text("image")).filter(|image| !image.is_empty())

@@ -82,12 +82,6 @@ pub struct Revert {
 }
 
 impl Release {
-    /// The format level that added the type.
-    pub const SINCE: u32 = 10;
-
-    /// The format level that added [`Self::kept_steps`].
-    pub const KEPT_STEPS_SINCE: u32 = 18;
-
     /// The part that nodes use, if there is any.
     pub fn for_nodes(&self) -> Option<Arc<Self>> {
         let is_needed =

@@ -9,17 +9,17 @@ use crate::{ConfigValue, Job};
 pub(super) const MARK: &str = "RequiresNodeMeta";
 
 impl Job {
-    /// The format level from which servers ignore the mark when they compare specifications.
-    pub const REQUIRED_META_SINCE: u32 = 17;
-
     /// Whether the `env` or `config` of a task has a `${meta.KEY}`.
-    pub fn names_node_meta(&self) -> bool {
+    fn names_node_meta(&self) -> bool {
         let mut tasks = self.groups.iter().flat_map(|group| &group.tasks);
         tasks.any(|task| task.env.values().any(|text| is_in_text(text)) || is_in_value(&task.config))
     }
 
+    /// Makes missing node metadata an error for a version that is submitted now.
     pub fn require_node_meta(&mut self) {
-        self.other.insert(MARK.into(), ConfigValue::Bool(true));
+        if self.names_node_meta() {
+            self.other.insert(MARK.into(), ConfigValue::Bool(true));
+        }
     }
 
     pub fn requires_node_meta(&self) -> bool {

@@ -45,13 +45,6 @@ pub struct RunSpec {
     pub template: u32,
 }
 
-impl RunSpec {
-    /// Whether a node before [`crate::run_text::RELEASE`] would start the run without a part of its input.
-    pub fn has_stdin_or_directories(&self) -> bool {
-        !self.stdin.is_empty() || !self.input_directories.is_empty()
-    }
-}
-
 /// What distinguishes a dispatched job from its parent, or the run of an image from its template.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunParameters {

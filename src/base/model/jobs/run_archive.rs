@@ -12,9 +12,6 @@ use crate::{JobKey, Text};
 use pannier_util::clock::Timestamp;
 use pannier_util::file_id::HashedFile;
 
-/// The first release whose nodes fetch input files.
-pub const INPUTS_RELEASE: &str = "0.17.0";
-
 /// An uploaded input file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredInput {
@@ -48,7 +45,7 @@ pub struct RunRange {
     pub batches: BTreeSet<Text>,
     pub statuses: BTreeSet<RunStatus>,
     pub records: u32,
-    /// The lowest and the highest `start_index`. `None` if it was written below [`Self::START_INDEXES_SINCE`].
+    /// The lowest and the highest `start_index`. `None` if it was written below format level 18.
     #[serde(default)]
     pub start_indexes: Option<(u64, u64)>,
 }
@@ -144,9 +141,6 @@ impl From<RunSortKey> for RunCursor {
 }
 
 impl RunRange {
-    /// The format level that added `start_indexes`.
-    pub const START_INDEXES_SINCE: u32 = 18;
-
     /// No record comes before the first key, or after the second.
     pub fn bounds(&self, order: RunOrder, segment: &RunSegment) -> (RunSortKey, RunSortKey) {
         if order == RunOrder::ById {

@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AllocId, NodeId, Text};
 
-/// The first release whose nodes answer a [`ResultRequest`], give a run its `stdin`, and unpack its `input_directories`.
-pub const RELEASE: &str = "0.18.0";
-
 /// A result has this much of each stream. The logs have the rest.
 pub const MAX_STREAM_BYTES: u64 = 1 << 20;
 
@@ -87,7 +84,7 @@ pub struct RunOutput {
 /// Why a server cannot read a part of a result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResultError {
-    /// The node runs a release before [`RELEASE`], or has not kept the output as a result.
+    /// The node ran a release before 0.18, or has not kept the output as a result.
     #[error("the output is only in the logs of the run")]
     OnlyInLogs,
     #[error("the run's node {} does not answer, and only it has the result; wait for the node, or repeat the run", .0.short())]

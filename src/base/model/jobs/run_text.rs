@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Job, Task, Text};
 
-/// The first release whose nodes know [`Literal`], and leave the variables of a script to its shell.
-pub const RELEASE: &str = "0.18.0";
-
 /// The shells that take a script after `-c`, and expand `${NAME}` in it. The manual lists them.
 const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
 
@@ -31,19 +28,6 @@ impl Job {
     /// Whether the node leaves the variables in the task's scripts to their shells.
     pub fn protects_scripts(&self) -> bool {
         self.is_image_run() && *self.literal() == Literal::Nothing
-    }
-
-    /// Whether a node before [`RELEASE`] may change a literal text, or paste a value of the caller into a script.
-    pub fn needs_run_text_release(&self, task: &Task) -> bool {
-        if !self.protects_scripts() {
-            return *self.literal() != Literal::Nothing;
-        }
-        // Only the node knows the image's entrypoint. This one makes the most arguments scripts.
-        let command_line: Vec<&str> = ["sh", "-c"].into_iter().chain(task.command_and_args()).collect();
-        let names_value = |reference: &str| reference.contains("NOMAD_META_") || task.env.keys().any(|name| reference.contains(&**name));
-        let scripts = script_positions(&command_line).into_iter().map(|position| command_line[position]);
-        let mut references = scripts.flat_map(|script| script.split("${").skip(1)).filter_map(|rest| rest.split_once('}'));
-        references.any(|(reference, _)| names_value(reference))
     }
 }
 
@@ -90,11 +74,8 @@ fn script_among(arguments: &[impl AsRef<str>]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use super::*;
-    use crate::run::RunSpec;
-    use crate::{ConfigValue, JobType, fixtures};
 
     #[test]
     fn a_script_is_the_first_operand_of_a_shell_with_the_option_c() {
@@ -117,27 +98,5 @@ mod tests {
             let expected: Vec<usize> = (0..words.len()).filter(|position| words[*position] == "SCRIPT").collect();
             assert_eq!(script_positions(&words), expected, "{line}");
         }
-    }
-
-    #[test]
-    fn an_older_node_gets_only_the_runs_that_it_reads_correctly() {
-        let needs_release = |id: &str, literal: Literal, command: &[&str]| {
-            let mut job = fixtures::job(id, JobType::Batch, 1);
-            job.run = Some(Arc::new(RunSpec { literal, ..RunSpec::default() }));
-            let task = &mut job.groups[0].tasks[0];
-            task.env.insert("TITLE".into(), "value".into());
-            let args = command.iter().map(|word| ConfigValue::String((*word).to_owned())).collect();
-            task.config = ConfigValue::Map([("args".into(), ConfigValue::List(args))].into());
-            job.needs_run_text_release(&job.groups[0].tasks[0])
-        };
-        let run = "run-1-0123456789ab";
-        assert!(needs_release(run, Literal::Nothing, &["sh", "-c", "echo ${TITLE}"]));
-        assert!(needs_release(run, Literal::Nothing, &["-c", "echo ${NOMAD_META_N}"]));
-        assert!(needs_release(run, Literal::Nothing, &["echo ${TITLE}"]));
-        assert!(needs_release(run, Literal::Everything, &["echo"]));
-        assert!(needs_release("sweep/1", Literal::Meta(BTreeSet::new()), &["echo"]));
-        assert!(!needs_release(run, Literal::Nothing, &["echo", "${TITLE}"]));
-        assert!(!needs_release(run, Literal::Nothing, &["sh", "-c", "echo $TITLE > ${PANNIER_RESULT_DIR}/title"]));
-        assert!(!needs_release("from-a-file", Literal::Nothing, &["sh", "-c", "echo ${TITLE}"]));
     }
 }

@@ -27,9 +27,6 @@ pub use status::{DependencyStatus, StepState, StepStatus};
 pub use step::{Gate, Step, StepWork};
 pub use versions::{VARIABLE_INDEX_KEY, steps_of_version};
 
-/// The format level from which a system job may have steps.
-pub const PER_NODE_SINCE: u32 = 17;
-
 /// A `depends_on` block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {

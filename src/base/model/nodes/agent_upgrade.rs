@@ -31,7 +31,7 @@ pub struct AgentUpgrade {
     pub timeout: Duration,
     /// The name of the leader, while it does not have the program.
     pub lacking_leader: Option<Text>,
-    /// Nodes that join later are not added.
+    /// The leader adds the nodes that register later with an earlier release.
     pub targets: BTreeMap<NodeId, UpgradeTarget>,
     pub started_at: Timestamp,
     pub create_index: u64,
@@ -104,6 +104,11 @@ impl UpgradeTarget {
 impl AgentUpgrade {
     pub fn needs_program(&self) -> bool {
         self.status == UpgradeStatus::Running && self.targets.values().any(|target| target.step.is_open())
+    }
+
+    /// Whether servers keep their copy of the program. A node that the cluster has forgotten may need it at any time.
+    pub fn keeps_program(&self) -> bool {
+        self.status != UpgradeStatus::Failed
     }
 
     /// Whether the node may download the program: its stage has started, and it still needs the program.

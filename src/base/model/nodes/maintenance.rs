@@ -20,9 +20,6 @@ use pannier_util::clock::Timestamp;
 /// The format level that added [`Maintenance`].
 pub const SINCE: u32 = 17;
 
-/// The format level that added [`Maintenance::drain`].
-pub const DRAIN_SINCE: u32 = 18;
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
     pub node: NodeId,

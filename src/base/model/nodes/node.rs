@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{NodeId, NodeResources, Text, TokenId};
 use pannier_util::clock::Timestamp;
+use pannier_util::version::Release;
 
 /// The default port of an agent's HTTP API, as in Nomad.
 pub const DEFAULT_HTTP_PORT: u16 = 4646;
@@ -27,6 +28,12 @@ pub const MAINTENANCE: &str = "maintenance";
 
 /// The attribute that describes a problem with the networks of the node's allocations, and its remedy. It is missing if there is none.
 pub const NETWORK_PROBLEM: &str = "unique.network.problem";
+
+/// The attribute with the version of the node's agent. Every release sets it.
+pub const VERSION_ATTRIBUTE: &str = "pannier.version";
+
+/// The attribute with a node's processor architecture.
+pub const PROCESSOR_ATTRIBUTE: &str = "kernel.arch";
 
 /// The attribute that lists all addresses of the machine, separated by commas. Nodes of earlier releases lack it.
 pub const ADDRESSES: &str = "unique.network.addresses";
@@ -119,7 +126,22 @@ impl Node {
 
     /// Whether new allocations may be placed here.
     pub fn is_placeable(&self) -> bool {
+        self.is_in_service() && !self.is_outdated()
+    }
+
+    /// As [`Self::is_placeable`], but for a node of any release. The replay of an old log must not depend on the program that does it.
+    pub fn is_in_service(&self) -> bool {
         self.status == NodeStatus::Ready && self.eligibility == Eligibility::Eligible && self.drain.is_none()
+    }
+
+    /// `None` if the node does not tell it.
+    pub fn release(&self) -> Option<Release> {
+        Release::parse(self.attributes.get(VERSION_ATTRIBUTE)?)
+    }
+
+    /// Whether its agent is older than the previous release. Such a node keeps its tasks, and gets nothing but the upgrade.
+    pub fn is_outdated(&self) -> bool {
+        self.release().is_some_and(|release| release < Release::PREVIOUS)
     }
 
     /// Whether its disk is nearly full. It is then the last choice for new instances and volumes.

@@ -14,14 +14,6 @@ pub enum Defaults {
     Docker,
 }
 
-/// What a project gets if its files do not say.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ImpliedDefaults {
-    pub defaults: Defaults,
-    /// The project is new, and only older agents keep it from Docker's defaults.
-    pub awaits_upgrade: bool,
-}
-
 /// Keeps the defaults of a project whose jobs were collected, for as long as it has volumes or variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProjectRecord {
@@ -32,9 +24,6 @@ pub struct ProjectRecord {
 }
 
 impl Defaults {
-    /// The first release whose agents can run a project with Docker's defaults.
-    pub const DOCKER_RELEASE: &str = "0.17.0";
-
     pub fn name(self) -> &'static str {
         match self {
             Self::Legacy => "legacy",
@@ -52,15 +41,5 @@ impl Defaults {
 
     pub fn is_docker(self) -> bool {
         self == Self::Docker
-    }
-}
-
-impl ImpliedDefaults {
-    pub const IN_OLDER_CLUSTER: Self = Self { defaults: Defaults::Legacy, awaits_upgrade: true };
-}
-
-impl From<Defaults> for ImpliedDefaults {
-    fn from(defaults: Defaults) -> Self {
-        Self { defaults, awaits_upgrade: false }
     }
 }

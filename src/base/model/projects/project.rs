@@ -1,6 +1,6 @@
 //! The jobs and variables that belong to a Compose project. A project has the key of its main job, even if it has no such job.
 
-pub use super::defaults::{DEFAULTS_KEY, Defaults, ImpliedDefaults, ProjectRecord};
+pub use super::defaults::{DEFAULTS_KEY, Defaults, ProjectRecord};
 use crate::{Job, JobKey, JobType};
 
 /// The key in a job's `meta` that names its project.

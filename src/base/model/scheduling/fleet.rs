@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::{Constraint, Node, Text};
 use pannier_util::clock::Timestamp;
 
-/// The format level that added stages, windows and holds.
-pub const SINCE: u32 = 14;
-
 /// The key in a node's metadata that names its site.
 pub const SITE_KEY: &str = "site";
 
@@ -91,9 +88,6 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// The format level that added `start_index`.
-    pub const START_SINCE: u32 = 17;
-
     pub fn new(reason: Text, until: Timestamp) -> Self {
         Self { reason, until, start_index: None }
     }

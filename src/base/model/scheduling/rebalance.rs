@@ -100,9 +100,6 @@ impl Move {
 }
 
 impl Rebalance {
-    /// The format level that added [`Skip::DownloadFailed`] and [`Pin::OnlyInstance`].
-    pub const NEWER_REASONS_SINCE: u32 = 11;
-
     pub fn is_running(&self) -> bool {
         self.moves.iter().any(Move::is_open)
     }

@@ -11,12 +11,6 @@ use pannier_util::clock::Timestamp;
 /// The format level that added stored restarts.
 pub const SINCE: u32 = 17;
 
-/// The format level that added [`RestartOptions::kill_timeout`].
-pub const KILL_TIMEOUT_SINCE: u32 = 18;
-
-/// The format level that added [`RestartOptions::nodes`].
-pub const NODES_SINCE: u32 = 18;
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Restart {
     pub job: JobKey,

@@ -113,9 +113,6 @@ impl VolumeCopy {
 }
 
 impl CopyRecord {
-    /// The format level of [`Self::copied_at`].
-    pub const TIME_SINCE: u32 = 17;
-
     /// Whether the volume was in use after the deletion that `volume` shows.
     pub fn outlives(&self, volume: &Volume) -> bool {
         volume.is_deleted() && !self.volume.is_deleted() && self.seen_at > volume.modify_index

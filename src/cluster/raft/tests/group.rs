@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 
 use super::super::{Consistency, Formation, MembershipError, OpenedLog, Raft, RaftConfig, SnapshotThresholds};
 use super::{bytes, mark};
+use pannier_codec::{LEVEL, PREVIOUS_LEVEL};
 use pannier_model::endpoint::{Endpoints, ServiceStatus};
 use pannier_model::security::Identity;
 use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate};
@@ -235,10 +236,10 @@ async fn a_server_that_comes_too_late_for_the_log_gets_a_snapshot() {
 #[tokio::test]
 async fn an_unconfirmed_program_leaves_a_log_that_the_earlier_one_can_read() {
     let directory = tempfile::tempdir().unwrap();
-    let raft = Raft::open(RaftConfig { level: 2, is_unconfirmed: true, ..RaftConfig::new(directory.path()) }).await.unwrap();
-    raft.all_understand(2).await.unwrap_err();
+    let raft = Raft::open(RaftConfig { level: LEVEL, is_unconfirmed: true, ..RaftConfig::new(directory.path()) }).await.unwrap();
+    raft.all_understand(LEVEL).await.unwrap_err();
     raft.confirm_upgrade();
-    raft.all_understand(2).await.unwrap();
+    raft.all_understand(LEVEL).await.unwrap();
     raft.shutdown().await;
 }
 
@@ -247,31 +248,31 @@ async fn what_an_older_server_does_not_understand_is_not_proposed() {
     let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let authority = TestAuthority::new();
     let config = |number: usize, level| RaftConfig { level, ..RaftConfig::new(directories[number].path()) };
-    let newer = Server::start_with(&authority, directories[0].path(), config(0, 2)).await;
-    newer.raft.all_understand(2).await.unwrap();
+    let newer = Server::start_with(&authority, directories[0].path(), config(0, LEVEL)).await;
+    newer.raft.all_understand(LEVEL).await.unwrap();
     // The older server stays a learner, so the leader keeps its quorum when that server stops.
     newer.raft.set_stabilization(Duration::from_secs(3600));
-    let joining = RaftConfig { formation: Formation::Join, ..config(1, 1) };
+    let joining = RaftConfig { formation: Formation::Join, ..config(1, PREVIOUS_LEVEL) };
     let older = Server::start_with(&authority, directories[1].path(), joining.clone()).await;
     newer.admit(&older).await;
-    newer.raft.all_understand(1).await.unwrap();
+    newer.raft.all_understand(PREVIOUS_LEVEL).await.unwrap();
     until(|| older.raft.store().load().log_index() >= newer.raft.store().load().log_index()).await;
     // Longer than the default stabilization time.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(voters(&newer), 1, "it has not been stable for an hour");
-    let refused = newer.raft.all_understand(2).await.unwrap_err().to_string();
+    let refused = newer.raft.all_understand(LEVEL).await.unwrap_err().to_string();
     assert!(refused.contains(&older.address.to_string()) && refused.contains("upgrade it first"), "{refused}");
 
     older.stop().await;
-    let upgraded = Server::start_with(&authority, directories[1].path(), RaftConfig { level: 2, ..joining }).await;
+    let upgraded = Server::start_with(&authority, directories[1].path(), RaftConfig { level: LEVEL, ..joining }).await;
     newer.admit(&upgraded).await;
-    newer.raft.all_understand(2).await.unwrap();
+    newer.raft.all_understand(LEVEL).await.unwrap();
     upgraded.stop().await;
     newer.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_server_costs_an_update_only_the_fields_that_are_not_in_use_yet() {
+async fn a_silent_server_costs_an_update_no_field_of_the_previous_release() {
     let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let authority = TestAuthority::new();
     let leader = Server::start(&authority, directories[0].path(), Formation::Alone, SnapshotThresholds::default()).await;
@@ -280,7 +281,6 @@ async fn a_silent_server_costs_an_update_only_the_fields_that_are_not_in_use_yet
     let silent = Server::start(&authority, directories[1].path(), Formation::Join, SnapshotThresholds::default()).await;
     leader.admit(&silent).await;
     silent.stop().await;
-    leader.raft.inner.levels.note(8);
 
     let of_level_8 = Endpoints { cluster_addresses: vec![[192, 0, 2, 1].into()], ..Endpoints::default() };
     let update = AllocationUpdate {
@@ -294,6 +294,6 @@ async fn a_silent_server_costs_an_update_only_the_fields_that_are_not_in_use_yet
         outputs: Default::default(),
     };
     let command = Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(1) };
-    assert_eq!(leader.raft.proposal(pannier_state::command::Request { id: 0, command }).await.unwrap().level(), 8);
+    assert_eq!(leader.raft.proposal(pannier_state::command::Request { id: 0, command }).await.unwrap().level(), 10);
     leader.stop().await;
 }

@@ -194,7 +194,7 @@ impl Transaction<'_> {
     ) -> bool {
         let at = common.create_time;
         let Some(node) = self.state.nodes.get(&run.node).cloned() else { return false };
-        if !node.is_placeable() {
+        if !node.is_in_service() {
             return false;
         }
         let allocation = Allocation {

@@ -15,7 +15,9 @@ pub struct AgreedLevel {
 
 impl AgreedLevel {
     pub const OF_THIS_BUILD: Self = Self { level: pannier_codec::LEVEL, create_index: 0, modify_index: 0 };
-    /// The row that every release with this table can read.
+    /// A single server writes this row, and only when `apply` needs one. So it can return to the previous release.
+    pub const PREVIOUS: Self = Self { level: pannier_codec::PREVIOUS_LEVEL, ..Self::OF_THIS_BUILD };
+    /// The row that 0.17 has written.
     pub const FIRST: Self = Self { level: Self::SINCE, ..Self::OF_THIS_BUILD };
 }
 

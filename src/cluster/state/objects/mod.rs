@@ -18,7 +18,6 @@ mod download;
 mod host_maintenance;
 mod ingress_address;
 mod job_keys;
-mod legacy;
 mod log_settings;
 mod log_writers;
 mod maintenance;

@@ -83,18 +83,12 @@ impl Object for NamespaceDeletion {
 impl Command {
     /// `None` unless the command is a single write of a namespace.
     pub fn namespace_write(&self) -> Option<NamespaceWrite> {
-        match self {
-            Self::UpsertNamespace { namespace } => Some(NamespaceWrite::Put { name: namespace.name.clone() }),
-            Self::DeleteNamespace { name } => Some(NamespaceWrite::Delete { name: name.clone(), check_index: None }),
-            Self::WriteObjects { writes } => {
-                let [AnyWrite::Namespaces(_, write)] = writes.as_slice() else { return None };
-                Some(match &write.action {
-                    Action::Put(namespace) => NamespaceWrite::Put { name: namespace.name.clone() },
-                    Action::Delete(name) => NamespaceWrite::Delete { name: name.clone(), check_index: write.check_index },
-                })
-            }
-            _ => None,
-        }
+        let Self::WriteObjects { writes } = self else { return None };
+        let [AnyWrite::Namespaces(_, write)] = writes.as_slice() else { return None };
+        Some(match &write.action {
+            Action::Put(namespace) => NamespaceWrite::Put { name: namespace.name.clone() },
+            Action::Delete(name) => NamespaceWrite::Delete { name: name.clone(), check_index: write.check_index },
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AnyWrite, Listed, Object, legacy};
+use super::{AnyWrite, Listed, Object};
 use crate::requests::{Operation, Request, Responder};
 use crate::{Change, Command, Rejection, State};
 
@@ -84,7 +84,7 @@ impl<T: Listed> From<Write<T>> for AnyWrite {
 
 impl<T: Listed> From<Write<T>> for Command {
     fn from(write: Write<T>) -> Self {
-        legacy::command(write.into())
+        Self::WriteObjects { writes: vec![write.into()] }
     }
 }
 

@@ -35,7 +35,7 @@ pub struct NewRuns {
     pub at: Timestamp,
     /// The idempotency token of each refused dispatch.
     pub refused: Vec<Option<Text>>,
-    /// `None` while a server is below [`pannier_model::batch::ADMISSION_SINCE`].
+    /// `None` in entries below format level 18.
     #[serde(default)]
     pub options: Option<BatchOptions>,
 }
@@ -125,7 +125,7 @@ pub(crate) struct StoredBatch {
     /// By number. A batch of images keeps them for retries, another one only for its runs without a job. Each has a row in snapshots.
     #[serde(skip)]
     pub templates: OrdMap<u32, Arc<Job>>,
-    /// Empty if the batch began below [`pannier_model::batch::ADMISSION_SINCE`]. Each entry has a row in snapshots.
+    /// Empty if the batch began below format level 18. Each entry has a row in snapshots.
     #[serde(skip)]
     pub ids: RunIds,
     /// The number of its [`super::JoblessRun`]s. Derived.

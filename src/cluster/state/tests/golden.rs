@@ -446,13 +446,9 @@ fn standbys_keep_their_bytes() {
         switch: Some(switch),
         ..Standby::new(StandbyPolicy::default(), VolumeId(1))
     };
-    let mut older = newer.clone();
-    older.drop_newer_fields();
-    let [newer, older] = [newer, older].map(|standby| {
-        let plain = Volume::new(VolumeId(1), "default".into(), "db".into(), NodeId(1), Timestamp(12));
-        Request { id: 0, command: crate::objects::Write::put(Volume { standby: Some(Arc::new(standby)), ..plain }).into() }
-    });
-    assert_eq!(pannier_codec::encode(&older).unwrap(), pannier_codec::encode_for(&older, Switch::SINCE - 1).unwrap());
+    let plain = Volume::new(VolumeId(1), "default".into(), "db".into(), NodeId(1), Timestamp(12));
+    let newer = Request { id: 0, command: crate::objects::Write::put(Volume { standby: Some(Arc::new(newer)), ..plain }).into() };
+    let older: Request = pannier_codec::decode(&pannier_codec::encode_for(&newer, 16).unwrap()).unwrap();
     for (name, request) in [("volume-standby", older), ("volume-switch", newer)] {
         pannier_codec::assert_golden(name, &request, &pannier_codec::encode(&request).unwrap(), pannier_codec::decode);
     }

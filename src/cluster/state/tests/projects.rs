@@ -68,7 +68,7 @@ fn the_volumes_of_a_collected_project_keep_it_legacy() {
     assert_eq!(["wiki", "blog", "shop"].map(has_traces), [true, true, false]);
 
     state.must(Write::put(VolumeClaim { job: key(), volume: VolumeId(3), ..VolumeClaim::sample() }).into());
-    assert_eq!(state.project_defaults(&key(), true), pannier_model::project::Defaults::Legacy.into());
+    assert_eq!(state.project_defaults(&key()), pannier_model::project::Defaults::Legacy);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::maintenance::may_be_off;
 use super::{Conditions, Observations, condition, jobs, volumes};
+use pannier_model::agent_upgrade::{AgentUpgrade, UpgradeStatus};
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::ingress_address::CLOSED_PORT_PREFIX;
@@ -41,6 +42,9 @@ pub(super) fn add_nodes(found: &mut Conditions, state: &State, observations: &Ob
             let title = format!("Node {} has files of unknown allocations", node.name);
             let cause = format!("neither its journal nor the cluster's state has them. Copy what you need from {directory}, and delete it");
             found.add(about_node(ConditionKind::VolumeConflict, node, &title, &cause));
+        }
+        if node.is_outdated() && !is_silent(node) {
+            found.add(node_outdated(state, node));
         }
         if let Some(condition) = port_blocked(state, node) {
             found.add(condition);
@@ -104,6 +108,20 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
         jobs: affected.into_iter().collect(),
         ..about_node(ConditionKind::NodeDown, node, &format!("Node {}{of_site} {verb}", node.name), &cause)
     }
+}
+
+fn node_outdated(state: &State, node: &Node) -> Condition {
+    let title = format!("Node {} runs pannier {}", node.name, node.version);
+    let is_awaited = |upgrade: &AgentUpgrade| {
+        upgrade.status == UpgradeStatus::Running && upgrade.targets.get(&node.id).is_some_and(|target| target.step.is_open())
+    };
+    let (way_out, command) = if state.objects::<AgentUpgrade>().any(|upgrade| is_awaited(upgrade)) {
+        ("the servers have upgraded it", "pannier operator upgrade -status")
+    } else {
+        ("you upgrade it", "pannier operator upgrade FILE")
+    };
+    let cause = format!("its tasks go on, but no new work, change or stop reaches it until {way_out}");
+    condition(ConditionKind::NodeOutdated, Subject::Node(node.id), &node.name, &title, &cause, &[command.to_owned()])
 }
 
 fn port_blocked(state: &State, node: &Node) -> Option<Condition> {

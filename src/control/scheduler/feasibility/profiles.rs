@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::profile::GroupProfile;
-use super::requirements::{affinities, constraints, first_release, host_networks};
+use super::requirements::{affinities, constraints, host_networks};
 use crate::packing::Classes;
 use pannier_model::{Affinity, Constraint, DeviceRequest, Job, TaskGroup, Text};
 
@@ -30,7 +30,6 @@ pub struct Signature {
     /// Source, read-only, per instance.
     volumes: Vec<(Text, bool, bool)>,
     host_networks: BTreeSet<Text>,
-    first_release: Option<&'static str>,
     needs_network: bool,
 }
 
@@ -80,7 +79,6 @@ impl Signature {
             devices: devices(group).map(|(task, requested)| (task.clone(), requested.clone())).collect(),
             volumes: group.volumes.values().map(|asked| (asked.source.clone(), asked.read_only, asked.per_alloc)).collect(),
             host_networks: host_networks(group),
-            first_release: first_release(job, group),
             needs_network,
         }
     }
@@ -99,7 +97,6 @@ impl Signature {
             devices: own_devices,
             volumes: own_volumes,
             host_networks: own_networks,
-            first_release: own_release,
             needs_network: needs_own_network,
         } = self;
         *namespace == job.key.namespace
@@ -111,7 +108,6 @@ impl Signature {
             && own_devices.iter().map(|(task, requested)| (task, requested)).eq(devices(group))
             && own_volumes.iter().map(|(source, read_only, per_alloc)| (source, *read_only, *per_alloc)).eq(volumes)
             && *own_networks == host_networks(group)
-            && *own_release == first_release(job, group)
             && *needs_own_network == needs_network
     }
 }

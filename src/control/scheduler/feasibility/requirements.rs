@@ -45,8 +45,6 @@ pub struct Requirements {
     nearby_affinities: Vec<(NearbyCheck, i64)>,
     /// Sum of the absolute weights of all affinities.
     affinity_weight: i64,
-    /// See [`first_release`].
-    first_release: Option<&'static str>,
     /// Whether the node must take part in the cluster network.
     needs_network: bool,
 }
@@ -78,7 +76,6 @@ impl Requirements {
             nearby: constraints(job, group).filter_map(|constraint| NearbyCheck::of(job, constraint)).collect(),
             nearby_affinities,
             affinity_weight,
-            first_release: first_release(job, group),
             needs_network,
         }
     }
@@ -105,9 +102,6 @@ impl Requirements {
         if !self.drivers.iter().all(healthy) {
             return Verdict::Filtered("missing drivers".into());
         }
-        if let Some(constraint) = self.unmet_release(node) {
-            return Verdict::Filtered(constraint);
-        }
         if self.lacks_network(node) {
             return Verdict::Filtered("missing cluster network".into());
         }
@@ -129,7 +123,6 @@ impl Requirements {
         unmet.extend(
             self.class_checks.iter().filter(|check| !check.holds_on(node)).map(|check| UnmetRequirement::Constraint(check.text().clone())),
         );
-        unmet.extend(self.unmet_release(node).map(UnmetRequirement::Constraint));
         unmet.extend(self.lacks_network(node).then_some(UnmetRequirement::ClusterNetwork));
         let without = self.devices.iter().filter(|device| device.offers(node).is_empty());
         unmet.extend(without.map(|device| UnmetRequirement::Device(device.name().clone())));
@@ -157,12 +150,6 @@ impl Requirements {
             .map(move |volume| volume.unmet_requirement(node, instance))
             .chain(networks)
             .chain(checks.map(|check| UnmetRequirement::Constraint(check.text().clone())))
-    }
-
-    /// The text of a constraint, if the node is too old for the group.
-    fn unmet_release(&self, node: &Node) -> Option<Text> {
-        let release = self.first_release?;
-        node.is_older_than(release).then(|| format!("${{attr.pannier.version}} version >= {release}").into())
     }
 
     fn lacks_network(&self, node: &Node) -> bool {
@@ -220,51 +207,6 @@ fn bridge(group: &TaskGroup) -> Option<Check> {
     let is_needed = group.networks.iter().any(|network| network.mode == NetworkMode::Bridge);
     let constraint = Constraint { left: "${attr.network.bridge}".into(), operand: Operand::IsSet, right: "".into() };
     is_needed.then(|| Check::from(&constraint))
-}
-
-fn has_keys_of_docker_defaults(group: &TaskGroup) -> bool {
-    group.has_wildcard_or_image_ports()
-        || group.has_networks_of_0_17()
-        || group.depends_on.iter().any(|dependency| dependency.is_optional)
-        || group.tasks.iter().any(|task| task.has_mounts_of_0_17() || task.has_pull_policy() || task.has_pre_start())
-}
-
-/// The first release whose nodes run the group correctly. `None` if all do.
-pub fn first_release(job: &Job, group: &TaskGroup) -> Option<&'static str> {
-    let has_new_inputs = job.run.as_ref().is_some_and(|run| run.has_stdin_or_directories());
-    if has_new_inputs || group.tasks.iter().any(|task| job.needs_run_text_release(task)) {
-        return Some(pannier_model::run_text::RELEASE);
-    }
-    if group.has_node_schedule() {
-        return Some(pannier_model::node_schedule::RELEASE);
-    }
-    if group.tasks.iter().any(Task::has_disk_blocks) {
-        return Some(pannier_model::machine::DISK_BLOCK_RELEASE);
-    }
-    if group.has_operator_privileges() {
-        return Some(pannier_model::operator_paths::PRIVILEGES_RELEASE);
-    }
-    if has_keys_of_docker_defaults(group) {
-        return Some(pannier_model::project::Defaults::DOCKER_RELEASE);
-    }
-    if group.tasks.iter().any(Task::has_machine_keys_of_0_17) {
-        return Some("0.17.0");
-    }
-    if job.run.as_ref().is_some_and(|run| !run.inputs.is_empty()) {
-        return Some(pannier_model::run_archive::INPUTS_RELEASE);
-    }
-    if job.spreads_aliases() || group.container_networks().any(|network| network.is_public_only) {
-        return Some(pannier_model::cluster_network::aliases::RELEASE);
-    }
-    if group.tasks.iter().any(Task::needs_release_0_12) {
-        return Some("0.12.0");
-    }
-    if group.main_tasks().any(Task::is_sidecar) {
-        // An older node stops the sidecars at once, so the group would be replaced without end.
-        return Some("0.8.0");
-    }
-    // An older node runs a step as a service, or without the outputs of earlier steps.
-    (group.run_once || !group.depends_on.is_empty()).then_some("0.7.0")
 }
 
 /// The constraints of the job, the group and its tasks.

@@ -15,7 +15,7 @@ mod whole_nodes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use self::agent_upgrade::stage_upgrade;
+pub use self::agent_upgrade::{add_latecomers, stage_upgrade};
 pub use self::stage_map::StageMap;
 use self::survey::Release;
 pub use self::survey::{FleetInstance, InstanceState, Survey, is_instance, place_of};

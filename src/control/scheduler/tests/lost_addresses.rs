@@ -40,7 +40,6 @@ fn a_port_at_all_addresses_outlasts_an_address_unless_the_node_limits_it() {
         let mut state = FakeState::new(1);
         readdress(&mut state, "192.0.2.1");
         state.edit_node(1, |node| {
-            node.attributes.insert("pannier.version".into(), host_network::RELEASE.into());
             if !is_limited {
                 node.attributes.insert(host_network::ALL_ADDRESSES_ATTRIBUTE.into(), "true".into());
             }

@@ -69,11 +69,7 @@ async fn record(server: &Server, channel: &AlertChannel, change: impl Fn(&AlertC
     loop {
         let current = server.store().load().named::<AlertChannel>(&channel.name).cloned();
         let Some(current) = current.filter(|current| current.configured_at == channel.configured_at) else { return };
-        let Some(mut record) = change(&current) else { return };
-        // While a server is too old to store them, only this leader knows the deferred mails.
-        if !record.deferred.is_empty() && !Box::pin(server.raft().can_use_level(DeferredMail::SINCE)).await {
-            record.deferred.clear();
-        }
+        let Some(record) = change(&current) else { return };
         if server.write_alert_channel(AlertChannel { record, ..AlertChannel::clone(&current) }, current.modify_index).await.is_ok() {
             return;
         }

@@ -41,9 +41,6 @@ const STATE: &str = "state";
 const FAILED: &str = "failed";
 const UNPLACED: &str = "unplaced";
 
-/// The format level of [`SchedulerConfig::autoscaling`].
-const SINCE: u32 = 8;
-
 /// By the job's version and the group. A new version starts anew, so it does not shrink at once.
 type Key = (JobRef, Text);
 
@@ -69,7 +66,7 @@ impl Server {
         let state = self.store().load();
         let is_new =
             state.nodes().next().is_none() && state.jobs().next().is_none() && *state.scheduler_config() == SchedulerConfig::default();
-        if is_new && self.raft().all_understand(SINCE).await.is_ok() {
+        if is_new {
             let config = SchedulerConfig { autoscaling: true, ..SchedulerConfig::default() };
             self.propose(Command::SetSchedulerConfig { config, check_index: None }).await?;
         }

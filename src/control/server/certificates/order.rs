@@ -77,10 +77,7 @@ impl HostTask {
         }
         let Err(error) = result else { return (self.host, None) };
         failures.add(&error);
-        let mut kind = failures.kind;
-        if kind != CertificateFailureKind::Other && !Box::pin(self.server.raft().can_use_level(CertificateFailure::KIND_SINCE)).await {
-            kind = CertificateFailureKind::Other;
-        }
+        let kind = failures.kind;
         let message = failures.messages.join("; ");
         let now = Timestamp::now();
         let recorded = self

@@ -37,7 +37,7 @@ use pannier_model::security::Identity;
 use pannier_rpc::cluster_network::FeedVersion;
 use pannier_rpc::node_link::path;
 use pannier_rpc::{Body, Caller, Inbound, LinkError, NodeLink as _, RpcError};
-use pannier_state::objects::{Object as _, Write};
+use pannier_state::objects::Write;
 
 /// Size limit of a node's report, in bytes.
 const MAX_REPORT: usize = 256 << 10;
@@ -49,7 +49,7 @@ impl Server {
         if state.object::<ClusterNetwork>(&()).is_some() {
             return Ok(true);
         }
-        if state.nodes().next().is_some() || self.raft().all_understand(ClusterNetwork::SINCE).await.is_err() {
+        if state.nodes().next().is_some() {
             return Ok(false);
         }
         let settings = Settings { phase: Phase::On, ..Settings::default() };

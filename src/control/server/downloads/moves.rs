@@ -81,10 +81,10 @@ pub(crate) fn of_volume_move<'a>(state: &'a State, row: &'a VolumeMove) -> impl 
 }
 
 impl Server {
-    /// The writes that store the orders. There are none while a server does not know downloads, which came with releases.
-    pub(crate) async fn download_writes(&self, state: &State, orders: Vec<Download>) -> Vec<AnyWrite> {
+    /// The writes that store the orders. Only a job that has releases gets them.
+    pub(crate) fn download_writes(&self, state: &State, orders: Vec<Download>) -> Vec<AnyWrite> {
         match orders.first().and_then(|first| state.specification(&state.allocation(first.stand_in)?.job)) {
-            Some(job) if self.can_have_release(job).await => orders.into_iter().map(|row| Write::put(row).into()).collect(),
+            Some(job) if self.can_have_release(job) => orders.into_iter().map(|row| Write::put(row).into()).collect(),
             _ => Vec::new(),
         }
     }

@@ -150,9 +150,7 @@ async fn record_and_deploy(server: &Server, (key, name): &Key, result: &Result<S
     }
     let state = server.store().load();
     let Some(job) = decision::update(&state, key, name) else { return Ok(()) };
-    if let Some(project) = job.project_key()
-        && server.can_release().await
-    {
+    if let Some(project) = job.project_key() {
         let author = job.submitter.clone();
         let release = pannier_releases::Submission { author, ..pannier_releases::Submission::new(Change::Image(Box::new(job))) };
         return Box::pin(server.release_project(&project, release)).await.map(drop);

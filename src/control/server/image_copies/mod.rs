@@ -89,7 +89,7 @@ impl Controller<Context> for ImageCopies {
 /// Returns whether a node is copying.
 async fn round(stores: &dyn ImageStores, server: &Server, sent: &mut Sent) -> bool {
     let earlier = server.store().load();
-    let placement = ImagePlacement::for_new_copies(server, &earlier).await;
+    let placement = ImagePlacement::for_new_copies(server, &earlier);
     for (before, after) in decide(server, &earlier, &placement, server.deletion_time()) {
         store(server, &before, after).await;
     }

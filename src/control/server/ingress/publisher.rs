@@ -18,7 +18,7 @@ use pannier_model::ingress_address::FloatingAddress;
 use pannier_model::route_tags::ANY_HOST;
 use pannier_model::{Node, NodeId, Text};
 use pannier_rpc::LinkError;
-use pannier_rpc::ingress::{Certificate, Challenge, Route, TableVersion, VersionedTable};
+use pannier_rpc::ingress::{Certificate, Challenge, Route, TableVersion};
 use pannier_rpc::route_change::{RouteChange, SharedRoutes, TableExtras, VersionedRoutes};
 use pannier_state::State;
 use pannier_util::sync::lock;
@@ -26,14 +26,8 @@ use pannier_util::sync::lock;
 /// A node that is more tables behind gets a whole one.
 const RECENT_TABLES: usize = 8;
 
-/// From this format level on, the hash of a table is made of the hashes of its parts.
-const PARTIAL_HASHES_SINCE: u32 = 17;
-
-/// From this format level on, a table lists the ingresses, and has the certificates of hosts without a route. All servers must give it
-/// the same hash, so only a single one need not wait.
-const INGRESSES_SINCE: u32 = 18;
-
-/// From this format level on, a table has closed routes for stopped jobs. A single server need not wait for it either.
+/// From this format level on, a table has closed routes for stopped jobs. All servers must give it the same hash, so only a single one
+/// need not wait.
 const CLOSED_ROUTES_SINCE: u32 = 19;
 
 /// The newest table.
@@ -56,7 +50,6 @@ struct DerivedExtras {
     hash: u64,
     /// The key of a certificate could not be opened. The next table tries again.
     lacks_key: bool,
-    lists_ingresses: bool,
     /// The hosts whose certificates are served without a route.
     unrouted: Vec<Text>,
 }
@@ -84,23 +77,19 @@ pub async fn publish(server: Arc<Server>) {
     let mut outdated = Outdated::everything();
     // The store may be ahead of the feed. `outdated` has all changes up to this state.
     let mut state = server.store().load();
-    let mut level = 0;
     loop {
-        let former_level = std::mem::replace(&mut level, server.raft().level_in_use());
         let is_alone = server.raft().members().len() == 1;
-        let lists_ingresses = level >= INGRESSES_SINCE || is_alone;
-        let closes_stopped = level >= CLOSED_ROUTES_SINCE || is_alone;
+        let closes_stopped = server.raft().level_in_use() >= CLOSED_ROUTES_SINCE || is_alone;
         outdated.all_jobs |= std::mem::replace(&mut derived.closes_stopped, closes_stopped) != closes_stopped;
-        outdated.extras |= lists_ingresses != extras.lists_ingresses;
-        if !outdated.is_empty() || level != former_level {
+        if !outdated.is_empty() {
             let has_outdated_extras = outdated.extras || extras.lacks_key;
             let (routes, hash) = derived.update(&state, &server.config.api_hosts, std::mem::take(&mut outdated));
-            let unrouted = if lists_ingresses { without_route(unused_hosts(&state), &routes) } else { Vec::new() };
+            let unrouted = without_route(unused_hosts(&state), &routes);
             if has_outdated_extras || unrouted != extras.unrouted {
-                extras = server.derive_extras(&state, lists_ingresses, unrouted);
+                extras = server.derive_extras(&state, unrouted);
             }
             let table = SharedRoutes { routes, extras: Arc::clone(&extras.extras) };
-            let hash = if level >= PARTIAL_HASHES_SINCE { hash_of(&(hash, extras.hash)) } else { whole_hash(&table) };
+            let hash = hash_of(&(hash, extras.hash));
             publisher.offer(TableVersion { index: state.index(), hash }, table);
         }
         publisher.checked.send_replace(state.index());
@@ -155,18 +144,7 @@ fn without_route(mut hosts: Vec<Text>, routes: &[Arc<Route>]) -> Vec<Text> {
     hosts
 }
 
-/// The hash that servers of earlier levels give the table. The leader ends a drain when nodes report its hash, whoever sent the table.
-fn whole_hash(table: &SharedRoutes) -> u64 {
-    hash_of(&(&table.routes, &table.extras))
-}
-
 impl Server {
-    /// For nodes of earlier releases.
-    pub(crate) async fn next_route_table(&self, node: NodeId, known: TableVersion) -> Result<Option<VersionedTable>, LinkError> {
-        let next = self.next_routes(node, known).await?;
-        Ok(next.map(|(version, table)| (version, Arc::new(table.to_table()))))
-    }
-
     pub(crate) async fn next_route_change(&self, node: NodeId, known: TableVersion) -> Result<Option<RouteChange>, LinkError> {
         let Some(next) = self.next_routes(node, known).await? else { return Ok(None) };
         let base = lock(&self.route_table.recent).iter().find(|(version, _)| version.hash == known.hash).cloned();
@@ -233,7 +211,7 @@ impl Server {
         self.config.ingress_nodes.as_ref().is_none_or(|allowed| allowed.contains(&node.id))
     }
 
-    fn derive_extras(&self, state: &State, lists_ingresses: bool, unrouted: Vec<Text>) -> DerivedExtras {
+    fn derive_extras(&self, state: &State, unrouted: Vec<Text>) -> DerivedExtras {
         let mut served = self.served_certificates(state);
         let in_use = state.objects::<StoredCertificate>().filter(|row| row.issued.is_some() && row.unused_since.is_none());
         let lacks_key = served.certificates.len() < in_use.count();
@@ -245,14 +223,14 @@ impl Server {
             challenges: Vec::new(),
             addresses: state.objects::<FloatingAddress>().map(|address| address.order()).collect(),
             maintenance: state.objects::<HostMaintenance>().map(|row| HostMaintenance::clone(row)).collect(),
-            ingresses: if lists_ingresses { shared_listeners(state.nodes().map(Arc::as_ref)) } else { Vec::new() },
+            ingresses: shared_listeners(state.nodes().map(Arc::as_ref)),
         };
         for challenge in served.http_challenges {
             let (token, key_authorization) = (challenge.token.to_string(), challenge.key_authorization.to_string());
             extras.challenges.push(Challenge::Http01 { token, key_authorization });
         }
         extras.challenges.extend(served.alpn_challenges.into_iter().map(certificate).map(Challenge::TlsAlpn01));
-        DerivedExtras { hash: hash_of(&extras), extras: Arc::new(extras), lacks_key, lists_ingresses, unrouted }
+        DerivedExtras { hash: hash_of(&extras), extras: Arc::new(extras), lacks_key, unrouted }
     }
 }
 
@@ -264,7 +242,6 @@ fn certificate(served: ServedCertificate) -> Certificate {
 mod tests {
     use super::*;
     use crate::ingress::api_hosts::api_route;
-    use pannier_rpc::ingress::RouteTable;
 
     #[test]
     fn an_unused_certificate_is_served_only_while_no_route_shares_a_name_with_it() {
@@ -283,15 +260,5 @@ mod tests {
             let served = without_route(vec![unused.into()], &routes);
             assert_eq!(served.len(), usize::from(is_served), "{unused} beside a route for {routed}");
         }
-    }
-
-    #[test]
-    fn the_whole_hash_is_that_of_the_table_of_earlier_releases() {
-        let table = RouteTable {
-            routes: vec![api_route(&["api.test".into()]).unwrap()],
-            challenges: vec![Challenge::Http01 { token: "a".to_owned(), key_authorization: "b".to_owned() }],
-            ..RouteTable::default()
-        };
-        assert_eq!(hash_of(&table), whole_hash(&SharedRoutes::from(table)));
     }
 }

@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 
 use super::children::{check, dispatch_id, parameters_of, refuse_stopped};
 use crate::{DispatchInput, Dispatched, Server, ServerError, check_registration, request_id};
-use pannier_model::batch::{ADMISSION_SINCE, Batch, BatchLimits, MAX_POSITIONS};
-use pannier_model::run::{self, IMAGE_RUN_PREFIX, RunParameters};
+use pannier_model::batch::{Batch, BatchLimits, MAX_POSITIONS};
+use pannier_model::run::{IMAGE_RUN_PREFIX, RunParameters};
 use pannier_model::{Job, JobKey, Text};
 use pannier_state::batch_requests::{BatchDispatched, CancelBatch, DispatchBatch};
 use pannier_state::runs::{BatchOptions, KnownRun, NewRun, NewRuns};
@@ -65,8 +65,6 @@ impl Server {
     pub async fn dispatch_batch(&self, request: DispatchBatch) -> Result<BatchDispatched, ServerError> {
         let ids = Ids::of_request();
         let batch = request.batch.clone().unwrap_or_else(|| ids.batch());
-        let knows_batches = Box::pin(self.raft().can_use_level(run::SINCE)).await;
-        let knows_admission = self.knows_admission().await;
         let state = self.store().load();
         let namespace = &request.key.namespace;
         let earlier = request_id::first_proposal().and_then(|id| state.applied_at(id));
@@ -76,19 +74,18 @@ impl Server {
             return Ok(self.dispatch_response(&state, &request, ids, &extended, index));
         }
         let has_templates = state.job(&request.key).is_some_and(|parent| parent.periodic.is_some());
-        if let Some(index) = earlier.filter(|_| knows_batches && !has_templates) {
+        if let Some(index) = earlier
+            && !has_templates
+        {
             Box::pin(self.refuse_removed_batch(&request.key, index)).await?;
         }
         let has_limits = request.limits != BatchLimits::default();
-        if has_limits && !knows_admission {
-            return Err(needs_upgrade());
-        }
         if has_limits && has_templates {
             return Err(periodic_parent(&request.key));
         }
         if request.batch.is_some() {
             existing_batch(&state, namespace, &batch)?;
-        } else if !knows_batches || has_templates || has_single_dispatches(&state, &request) {
+        } else if has_templates || has_single_dispatches(&state, &request) {
             return Box::pin(self.dispatch_singly(request)).await;
         }
         let at = Timestamp::now();
@@ -123,7 +120,7 @@ impl Server {
             submitter: request.submitter.clone(),
             at,
             refused,
-            options: knows_admission.then(|| BatchOptions { limits: request.limits, has_dispatches: true, images: Vec::new() }),
+            options: Some(BatchOptions { limits: request.limits, has_dispatches: true, images: Vec::new() }),
         };
         let index = self.propose(Command::StartRuns { runs: Box::new(new) }).await?.index;
         // The entry can be that of an earlier attempt, which may have chosen another batch.
@@ -190,11 +187,6 @@ impl Server {
         let CancelBatch { namespace, id, submitter } = request;
         Ok(self.propose(Command::CancelBatch { key: (namespace, id), submitter, at: Timestamp::now() }).await?.index)
     }
-
-    /// Whether all servers know batches of images, limits, and runs without a job.
-    async fn knows_admission(&self) -> bool {
-        Box::pin(self.raft().can_use_level(ADMISSION_SINCE)).await
-    }
 }
 
 fn invalid(problem: String) -> ServerError {
@@ -217,10 +209,6 @@ fn usable_parent<'a>(state: &'a State, key: &JobKey) -> Result<&'a Arc<Job>, Ser
 
 fn periodic_parent(key: &JobKey) -> ServerError {
     invalid(format!("job {:?} is periodic, so its children cannot be in a batch", key.id))
-}
-
-fn needs_upgrade() -> ServerError {
-    ServerError::NotSupported("this batch needs pannier 0.18 on all servers; finish the upgrade first".into())
 }
 
 fn known_run(state: &State, parent: &JobKey, input: &DispatchInput) -> Option<KnownRun> {

@@ -22,7 +22,6 @@ const MAX_PREFIX: usize = 128;
 impl Server {
     /// Launches a periodic job now, independent of its schedule and of earlier launches that still run.
     pub async fn force_periodic_job(&self, key: JobKey, submitter: Option<Arc<Actor>>) -> Result<Registered, ServerError> {
-        let submitter = self.storable(submitter).await;
         let now = Timestamp::now();
         let state = self.store().load();
         let parent = self.existing_job(&key)?;
@@ -46,8 +45,7 @@ impl Server {
     }
 
     /// Starts a child of a parameterized job with this payload and metadata.
-    pub async fn dispatch_job(&self, key: JobKey, mut request: DispatchInput) -> Result<Dispatched, ServerError> {
-        request.submitter = self.storable(request.submitter.take()).await;
+    pub async fn dispatch_job(&self, key: JobKey, request: DispatchInput) -> Result<Dispatched, ServerError> {
         let now = Timestamp::now();
         if let Some(index) = self.written_before() {
             return self.dispatched_at(&key, &request, index).await;

@@ -13,13 +13,14 @@ pub(crate) mod steps;
 pub(crate) mod tied_instances;
 mod turn;
 
+pub(crate) use self::runs::mark_runs;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
 use pannier_model::actor::Actor;
 use pannier_model::project::PROJECT_KEY;
-use pannier_model::release::Release;
 use pannier_model::scaling::ScalingEvent;
 use pannier_model::workflow::{Condition, Dependency};
 use pannier_model::{EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
@@ -83,7 +84,7 @@ impl Server {
             }
             return Box::pin(self.redeploy(failed, job.submitter, request.eval_priority)).await;
         }
-        self.require_node_meta(&mut job).await;
+        job.require_node_meta();
         self.register(job, request.submission, enforce_index, request.eval_priority, EvalTrigger::JobRegister).await
     }
 
@@ -93,19 +94,13 @@ impl Server {
         }
     }
 
-    /// Sets the fields of a new version that depend on the level of the servers, and refuses what they cannot run.
+    /// Sets the fields of a new version that its submitter does not choose.
     async fn complete_version(&self, job: &mut Job) -> Result<(), ServerError> {
-        if job.has_steps_per_node() && !Box::pin(self.raft().can_use_level(pannier_model::workflow::PER_NODE_SINCE)).await {
-            let problem = "`depends_on` and `run_once` in a system job need version 0.17 on all servers; finish the upgrade first";
-            return Err(ServerError::Invalid(vec![problem.to_owned()]));
-        }
-        self.check_node_schedules(job).await?;
         if job.one_off_of().is_some() && job.groups.iter().any(|group| !group.volumes.is_empty()) {
             self.record_level_before_volume().await?;
         }
-        job.submitter = self.storable(job.submitter.take()).await;
-        job.informs_handlers = has_handlers(job) && Box::pin(self.raft().can_use_level(retry::HANDLERS_SINCE)).await;
-        if job.release.is_none() && self.can_have_release(job).await {
+        job.informs_handlers = has_handlers(job);
+        if job.release.is_none() && self.can_have_release(job) {
             job.release = Some(Arc::default());
         }
         Ok(())
@@ -131,33 +126,10 @@ impl Server {
         Ok(Registered { eval_id, index: reply.index, job_modify_index })
     }
 
-    /// An older leader would take a task that waits for its time for a stopped one.
-    pub(crate) async fn check_node_schedules(&self, job: &Job) -> Result<(), ServerError> {
-        if job.has_node_schedules() && !Box::pin(self.raft().can_use_level(pannier_model::node_schedule::SINCE)).await {
-            return Err(ServerError::NotSupported(
-                "a schedule at sites needs pannier 0.18 on all servers; finish the upgrade first".into(),
-            ));
-        }
-        Ok(())
-    }
-
-    /// Makes missing node metadata an error for a version that is submitted now.
-    pub(crate) async fn require_node_meta(&self, job: &mut Job) {
-        if job.names_node_meta() && Box::pin(self.raft().can_use_level(Job::REQUIRED_META_SINCE)).await {
-            job.require_node_meta();
-        }
-    }
-
-    pub(crate) async fn can_have_release(&self, job: &Job) -> bool {
+    pub(crate) fn can_have_release(&self, job: &Job) -> bool {
         // The schedule of a project keeps the record of its variables when it is paused.
         let has_release = job.periodic.is_some() && self.store().load().job(&job.key).is_some_and(|current| current.release.is_some());
-        (job.needs_release() || (has_release && job.project().is_some())) && Box::pin(self.raft().can_use_level(Release::SINCE)).await
-    }
-
-    /// `None` while a server does not know submitters: the request must not fail because of that.
-    pub(super) async fn storable(&self, submitter: Option<Arc<Actor>>) -> Option<Arc<Actor>> {
-        let submitter = submitter?;
-        Box::pin(self.raft().can_use_level(Actor::SINCE)).await.then_some(submitter)
+        job.needs_release() || (has_release && job.project().is_some())
     }
 
     /// The evaluation for a registration. A periodic or parameterized job has no instances and needs none, unless it still has instances
@@ -177,7 +149,6 @@ impl Server {
         eval_priority: Option<u8>,
         submitter: Option<Arc<Actor>>,
     ) -> Result<Registered, ServerError> {
-        let submitter = self.storable(submitter).await;
         let now = Timestamp::now();
         if let Some(before) = self.registered_before(&key) {
             return Ok(before);
@@ -195,7 +166,7 @@ impl Server {
 
     /// Sets a group's count, or only records the message if there is no count. Both appear in the job's scaling events.
     pub async fn scale_job(&self, request: ScaleJob) -> Result<Registered, ServerError> {
-        let submitter = self.storable(request.submitter).await;
+        let submitter = request.submitter;
         let key = request.key.clone();
         let now = Timestamp::now();
         if let Some(before) = self.registered_before(&key) {
@@ -276,7 +247,6 @@ impl Server {
         submitter: Option<Arc<Actor>>,
         eval_priority: Option<u8>,
     ) -> Result<Registered, ServerError> {
-        let submitter = self.storable(submitter).await;
         let now = Timestamp::now();
         let evaluation = self.evaluation_for(job, EvalTrigger::JobRegister, eval_priority, now);
         let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);

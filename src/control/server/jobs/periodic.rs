@@ -19,9 +19,6 @@ use pannier_model::{Job, JobKey};
 use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::clock::Timestamp;
 
-/// The format level from which a launch can be before the previous one.
-const REWINDS_SINCE: u32 = 9;
-
 /// A launch that is due.
 #[derive(Clone, Debug, PartialEq)]
 struct Launch {
@@ -134,9 +131,6 @@ impl Controller for PeriodicJobs {
 
 async fn execute(server: &Server, launch: &Launch, now: Timestamp) -> Result<(), ServerError> {
     let Launch { parent, scheduled, is_skipped, rewinds } = launch;
-    if rewinds.is_some() && !Box::pin(server.raft().can_use_level(REWINDS_SINCE)).await {
-        return Err(ServerError::Invalid(vec!["its last run is in the future: upgrade all servers, or stop and start the job".to_owned()]));
-    }
     let child = (!is_skipped).then(|| Box::new(children::scheduled(parent, *scheduled, now)));
     let command = Command::LaunchPeriodic { parent: parent.key.clone(), scheduled: *scheduled, child, at: now, rewinds: *rewinds };
     match server.propose(command).await {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::projects::require_newest;
 use crate::{Registered, Server, ServerError, check_registration};
 use pannier_model::actor::Actor;
-use pannier_model::release::Release;
 use pannier_model::variable::{VariableChange, VariableKey};
 use pannier_model::{EvalTrigger, Job};
 use pannier_releases::{Change, Reversion, RollbackTarget};
@@ -36,7 +35,7 @@ impl Server {
         let state = self.store().load();
         let earlier = state.job_versions(&key).into_iter().find(|job| job.version == version);
         let earlier = earlier.ok_or(ServerError::NotFound("job version not found".into()))?;
-        if is_main_job(&current) && is_main_job(&earlier) && self.can_release().await {
+        if is_main_job(&current) && is_main_job(&earlier) {
             let change = Change::Rollback { target: RollbackTarget::JobVersion(version), repeats_steps };
             if let Some(registered) = Box::pin(self.revert_project(&current, change, submitter.clone())).await? {
                 return Ok(registered);
@@ -47,7 +46,7 @@ impl Server {
         let is_revert = state.source_of(&key).is_some();
         let submitter = submitter.map(|actor| Arc::new(Actor { is_revert, ..Actor::clone(&actor) }));
         let mut job = Job { stop: false, submitter, ..Job::clone(&earlier) };
-        if self.can_have_release(&job).await {
+        if self.can_have_release(&job) {
             job = self.reverted_job(&state, &current, &Reversion { job, spared: BTreeSet::new(), keeps_values: false, repeats_steps });
         }
         self.check_revert(&state, &job, version)?;
@@ -82,7 +81,7 @@ impl Server {
     pub(crate) async fn record_in_releases(&self, key: &VariableKey, check_index: Option<u64>) -> Result<(), ServerError> {
         let state = self.store().load();
         let is_refused = check_index.is_some() && check_index != state.variable(&key.namespace, &key.path).map(|row| row.modify_index);
-        if !is_refused && !state.versions_to_record(key).is_empty() && self.raft().can_use_level(Release::SINCE).await {
+        if !is_refused && !state.versions_to_record(key).is_empty() {
             let change = Box::new(VariableChange::Record);
             self.propose_preparation(Command::ChangeVariable { key: key.clone(), change, at: Timestamp::now() }).await?;
         }

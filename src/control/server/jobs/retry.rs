@@ -8,9 +8,6 @@ use pannier_state::Command;
 use pannier_state::requests::RetryJob;
 use pannier_util::clock::Timestamp;
 
-/// The schema level from which a retry repeats the steps that have handled a failure, and from which they get all outputs.
-pub(super) const HANDLERS_SINCE: u32 = 14;
-
 impl Server {
     pub(crate) fn has_failed_step(&self, key: &JobKey) -> bool {
         let state = self.store().load();
@@ -43,8 +40,9 @@ impl Server {
         } else if !job.job_type.is_batch() {
             return self.redeploy(&job, submitter, None).await;
         } else {
-            let repeats_handlers = Box::pin(self.raft().can_use_level(HANDLERS_SINCE)).await;
-            if let Some(step) = state.unfinished_handler(&job).filter(|_| repeats_handlers && !force) {
+            if let Some(step) = state.unfinished_handler(&job)
+                && !force
+            {
                 return Err(ServerError::Invalid(vec![format!(
                     "job {:?} still handles the failure in step {step:?}; retry when that has ended, or stop it halfway with `pannier job retry -force`",
                     key.id
@@ -52,7 +50,7 @@ impl Server {
             }
             let evaluation = Box::new(evaluation_of(&job, EvalTrigger::AllocReschedule, Timestamp::now()));
             let eval_id = Some(evaluation.id);
-            let reply = self.propose(Command::RetryJob { key, evaluation, repeats_handlers }).await?;
+            let reply = self.propose(Command::RetryJob { key, evaluation, repeats_handlers: true }).await?;
             return Ok(Registered { eval_id, index: reply.index, job_modify_index: job.job_modify_index });
         };
         Err(ServerError::Invalid(vec![format!("job {:?} {problem}", key.id)]))

@@ -2,22 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::Server;
-use pannier_model::{Job, run};
+use pannier_model::Job;
 use pannier_state::Command;
 use pannier_state::projects::NextVersion;
 
-impl Server {
-    /// Sets [`Job::run`] in the runs that the command registers, if all servers know it.
-    pub(crate) async fn mark_runs(&self, command: &mut Command) {
-        let mut jobs = registered_jobs(command);
-        jobs.retain(|job| job.is_run() && job.run.is_none());
-        if jobs.is_empty() || !Box::pin(self.raft().can_use_level(run::SINCE)).await {
-            return;
-        }
-        for job in jobs {
-            Arc::make_mut(job).run = Some(Arc::default());
-        }
+/// Sets [`Job::run`] in the runs that the command registers.
+pub(crate) fn mark_runs(command: &mut Command) {
+    for job in registered_jobs(command).into_iter().filter(|job| job.is_run() && job.run.is_none()) {
+        Arc::make_mut(job).run = Some(Arc::default());
     }
 }
 

@@ -9,7 +9,7 @@ use crate::autopilot::may_prepare_project;
 use crate::{Server, ServerError};
 use pannier_model::Text;
 use pannier_model::namespace::{Namespace, NamespaceDeletion};
-use pannier_state::objects::{NamespaceWrite, Object as _, Write};
+use pannier_state::objects::{NamespaceWrite, Write};
 use pannier_state::{Command, Rejection, Reply};
 use pannier_util::clock::Timestamp;
 
@@ -31,12 +31,8 @@ impl Server {
     async fn delete_namespace(&self, name: Text, check_index: Option<u64>) -> Result<Reply, ServerError> {
         remains::check_deletion(&self.store().load(), &name)?;
         let deletion = Write::<Namespace>::delete(name.clone()).if_index(check_index);
-        let command = if Box::pin(self.raft().can_use_level(NamespaceDeletion::SINCE)).await {
-            let record = NamespaceDeletion { name: name.clone(), at: Timestamp::now(), create_index: 0, modify_index: 0 };
-            Command::WriteObjects { writes: vec![deletion.into(), Write::put(record).into()] }
-        } else {
-            deletion.into()
-        };
+        let record = NamespaceDeletion { name: name.clone(), at: Timestamp::now(), create_index: 0, modify_index: 0 };
+        let command = Command::WriteObjects { writes: vec![deletion.into(), Write::put(record).into()] };
         let reply = self.propose(command).await?;
         if let Err(error) = Box::pin(self.remove_namespace_history(&name)).await {
             tracing::warn!(namespace = &*name, %error, "the history of a deleted namespace stays until it expires or the name is used again");

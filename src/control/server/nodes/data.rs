@@ -8,7 +8,6 @@ use crate::Server;
 use crate::cluster_services::{self, version_of};
 use crate::variables::access::{may_have, variables};
 use crate::variables::site;
-use pannier_model::endpoint::ServiceStatus;
 use pannier_model::readiness::Readiness;
 use pannier_model::variable::Variable;
 use pannier_model::{Node, NodeId, Text};
@@ -104,7 +103,7 @@ impl Server {
     fn data(&self, state: &State, node: NodeId, subject: &Subject) -> Result<Data, LinkError> {
         Ok(match subject {
             Subject::Service { name, namespace } => {
-                let of_jobs = entries(state, node, name, namespace.as_deref()).into_iter();
+                let of_jobs = entries(state, name, namespace.as_deref()).into_iter();
                 Data::Instances(of_jobs.chain(self.own(state, subject)).collect())
             }
             Subject::ServiceNames { namespace: None } => {
@@ -170,7 +169,7 @@ impl Server {
         // The sum changes also when a row is removed.
         match subject {
             Subject::Service { name, namespace } => {
-                let of_jobs = state.service_version(name, namespace.as_deref()).wrapping_add(lacks_fallbacks(state, node).into());
+                let of_jobs = state.service_version(name, namespace.as_deref());
                 of_jobs.wrapping_add(version_of(&self.own(state, subject)))
             }
             Subject::ServiceNames { .. } => state.services_version(),
@@ -245,24 +244,8 @@ fn names(state: &State, namespace: Option<&str>) -> Vec<ServiceName> {
     unique.into_iter().map(|name| ServiceName { name: name.clone(), tags: tags(name) }).collect()
 }
 
-/// Whether the node runs a release before 0.10.
-fn lacks_fallbacks(state: &State, node: NodeId) -> bool {
-    let minor = state.node(node).and_then(|node| node.version.strip_prefix("0.")?.split('.').next()?.parse::<u32>().ok());
-    minor.is_some_and(|minor| minor < 10)
-}
-
-/// A node that knows no fallbacks uses only passing instances. A `healthcheck` must not take the last ones from it.
-fn entries(state: &State, node: NodeId, name: &str, namespace: Option<&str>) -> Vec<CatalogueEntry> {
-    let instances = || state.service_instances(name, namespace);
-    let needs_fallbacks = lacks_fallbacks(state, node) && instances().all(|found| state.readiness(found) != Readiness::Ready);
-    let for_node = |found: FoundInstance<'_>| {
-        let mut entry = entry(state, found);
-        if needs_fallbacks && entry.is_fallback && !found.allocation.endpoints.unready_tasks.is_empty() {
-            entry.status = ServiceStatus::Passing.name().into();
-        }
-        entry
-    };
-    instances().map(for_node).collect()
+fn entries(state: &State, name: &str, namespace: Option<&str>) -> Vec<CatalogueEntry> {
+    state.service_instances(name, namespace).map(|found| entry(state, found)).collect()
 }
 
 fn entry(state: &State, found: FoundInstance<'_>) -> CatalogueEntry {
@@ -286,39 +269,5 @@ fn entry(state: &State, found: FoundInstance<'_>) -> CatalogueEntry {
         node_address,
         job: allocation.job.key.id.clone(),
         allocation: allocation.id.to_string().into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use pannier_model::endpoint::Endpoints;
-    use pannier_model::{AllocationUpdate, fixtures};
-    use pannier_state::Command;
-    use pannier_util::clock::Timestamp;
-
-    #[test]
-    fn a_node_without_fallbacks_keeps_the_only_instance_despite_its_healthcheck() {
-        let (mut state, at) = (State::default(), Timestamp(1));
-        for (id, version) in [(1, "0.10.0+1a2b3c4"), (2, "0.9.0+1a2b3c4")] {
-            let node = Box::new(Node { version: version.into(), ..fixtures::node(id) });
-            state.must(Command::RegisterNode { node, evaluations: Vec::new(), at });
-        }
-        let id = state.serve(fixtures::served_job("default", "db", None), 1, [10, 0, 0, 1]);
-        let row = state.allocation(id).unwrap();
-        let mut endpoints = Endpoints { unready_tasks: vec![("main".into(), ServiceStatus::Pending)], ..Endpoints::clone(&row.endpoints) };
-        endpoints.services[0].keeps_traffic = true;
-        let update = AllocationUpdate {
-            id,
-            client_status: row.client_status,
-            client_description: "".into(),
-            task_states: Default::default(),
-            health: None,
-            at,
-            endpoints,
-            outputs: Default::default(),
-        };
-        state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
-        assert_eq!([1, 2].map(|node| entries(&state, NodeId(node), "db", None)[0].status.to_string()), ["critical", "passing"]);
     }
 }

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
@@ -20,15 +19,15 @@ use pannier_model::job_keys::{KeyReply, KeyRequest};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::plan::PlacementMetrics;
 use pannier_model::registry_login::{LoginsRequest, RegistryLogin};
-use pannier_model::{AllocId, Allocation, AllocationUpdate, Node, NodeId, NodeStatus, Text, metered_link};
+use pannier_model::{AllocId, Allocation, AllocationUpdate, Node, NodeId, NodeStatus, metered_link};
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::cluster_network::{FeedVersion, NetworkUpdate};
-use pannier_rpc::ingress::{IngressReport, TableVersion, VersionedTable};
+use pannier_rpc::ingress::{IngressReport, TableVersion};
 use pannier_rpc::node_data::{DataBatch, Followed};
 use pannier_rpc::node_link::path;
 use pannier_rpc::restart_turn::TurnRequest;
 use pannier_rpc::route_change::RouteChange;
-use pannier_rpc::stored_files::{InputRequest, InputTransfer};
+use pannier_rpc::stored_files::InputTransfer;
 use pannier_rpc::transfers::TransferReport;
 use pannier_rpc::volumes::VolumeReport;
 use pannier_rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, RpcError, TokenRequest, WorkloadToken};
@@ -73,7 +72,6 @@ impl NodeLink for LocalLink {
             }
             let id = node.id;
             self.await_first_heartbeat(id);
-            Box::pin(self.0.raise_level_if_new()).await.map_err(link_error)?;
             let complete = self.0.register_node(node).await.map_err(link_error)?;
             let reply = self.granted(id);
             self.await_first_heartbeat(id);
@@ -144,18 +142,6 @@ impl NodeLink for LocalLink {
         .boxed()
     }
 
-    fn registry_login(&self, node: NodeId, namespace: Text, registry: Text) -> BoxFuture<'_, Result<Option<RegistryLogin>, LinkError>> {
-        async move {
-            if !self.0.raft().is_leader() {
-                return self.forward(path::REGISTRY_LOGIN, (node, namespace, registry)).await;
-            }
-            let repository = super::logins::awaited_repository(&self.0.store().load(), node, &namespace, &registry);
-            let request = LoginsRequest { namespace, registry, repository: repository.into() };
-            Ok(self.registry_logins(node, request).await?.into_iter().next())
-        }
-        .boxed()
-    }
-
     fn registry_logins(&self, node: NodeId, request: LoginsRequest) -> BoxFuture<'_, Result<Vec<RegistryLogin>, LinkError>> {
         async move {
             if !self.0.raft().is_leader() {
@@ -174,24 +160,12 @@ impl NodeLink for LocalLink {
         self.0.input_transfer(node, transfer).boxed()
     }
 
-    fn input_piece(&self, node: NodeId, request: InputRequest) -> BoxFuture<'_, Result<Bytes, LinkError>> {
-        self.0.input_piece(node, request).boxed()
-    }
-
     fn keys(&self, node: NodeId, request: KeyRequest) -> BoxFuture<'_, Result<KeyReply, LinkError>> {
         async move {
             if !self.0.raft().is_leader() {
                 return self.forward(path::KEYS, (node, request)).await;
             }
             self.0.use_keys(node, request).await.map_err(link_error)
-        }
-        .boxed()
-    }
-
-    fn route_table(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<VersionedTable>, LinkError>> {
-        async move {
-            Box::pin(self.catch_up(known.index)).await?;
-            self.0.next_route_table(node, known).await
         }
         .boxed()
     }

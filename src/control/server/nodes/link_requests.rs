@@ -5,18 +5,19 @@ use hyper::body::Incoming;
 use hyper::{Request, Response};
 
 use super::link::LocalLink;
+use super::outdated;
 use crate::server_disks;
 use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::job_keys::KeyRequest;
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::registry_login::LoginsRequest;
 use pannier_model::security::Identity;
-use pannier_model::{AllocId, AllocationUpdate, Node, NodeId, Text};
+use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_rpc::ingress::{IngressReport, TableVersion};
 use pannier_rpc::node_data::Followed;
 use pannier_rpc::node_link::path;
 use pannier_rpc::restart_turn::TurnRequest;
-use pannier_rpc::stored_files::{InputRequest, InputTransfer};
+use pannier_rpc::stored_files::InputTransfer;
 use pannier_rpc::transfers::TransferReport;
 use pannier_rpc::volumes::VolumeReport;
 use pannier_rpc::{Body, Inbound, LinkError, MAX_MESSAGE, NodeLink as _, PackedBatch, RpcError, TokenRequest};
@@ -67,7 +68,12 @@ impl LocalLink {
                 let level = pannier_rpc::level_of_caller(&request);
                 let assignments = |(node, after): (NodeId, u64)| async move {
                     may_speak_for(node)?;
-                    let batch = match self.assignments(node, after).await {
+                    let polled = if outdated::is_outdated(level) {
+                        Ok(self.0.withheld_assignments(node, after).await)
+                    } else {
+                        self.assignments(node, after).await
+                    };
+                    let batch = match polled {
                         Ok(batch) => batch,
                         Err(error) => return Ok(Err(error)),
                     };
@@ -102,16 +108,6 @@ impl LocalLink {
                 };
                 pannier_rpc::respond(request, 1024, turn).await
             }
-            path::REGISTRY_LOGIN => {
-                let login = |(node, namespace, registry): (NodeId, Text, Text)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.registry_login(node, namespace, registry).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                pannier_rpc::respond(request, 4096, login).await
-            }
             path::REGISTRY_LOGINS => {
                 let logins = |(node, request): (NodeId, LoginsRequest)| async move {
                     may_speak_for(node)?;
@@ -129,16 +125,7 @@ impl LocalLink {
                 };
                 Box::pin(pannier_rpc::respond(request, pannier_transfer::MAX_REQUEST_BYTES + 4096, answer)).await
             }
-            path::INPUT_PIECE => {
-                let piece = |(node, request): (NodeId, InputRequest)| async move {
-                    may_speak_for(node)?;
-                    Ok(self.input_piece(node, request).await)
-                };
-                Box::pin(pannier_rpc::respond(request, 4096, piece)).await
-            }
-            path::HAS_FILE | path::FILE_PIECE | path::FILE_TRANSFER | path::FETCH_FILE if passed_on => {
-                Box::pin(self.0.handle_file_request(request)).await
-            }
+            path::HAS_FILE | path::FILE_TRANSFER | path::FETCH_FILE if passed_on => Box::pin(self.0.handle_file_request(request)).await,
             server_disks::PATH if passed_on => pannier_rpc::respond(request, 1024, |(): ()| async move { self.0.own_disk() }).await,
             path::KEYS => {
                 let keys = |(node, request): (NodeId, KeyRequest)| async move {
@@ -149,13 +136,6 @@ impl LocalLink {
                     })
                 };
                 Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, keys)).await
-            }
-            path::ROUTE_TABLE => {
-                let table = |(node, known): (NodeId, TableVersion)| async move {
-                    may_speak_for(node)?;
-                    Ok(self.route_table(node, known).await)
-                };
-                pannier_rpc::respond(request, 1024, table).await
             }
             path::ROUTE_CHANGE => {
                 let change = |(node, known): (NodeId, TableVersion)| async move {

@@ -1,7 +1,6 @@
 //! Decides which logins for registries a node may receive.
 
-use pannier_model::registry_login::repository_of_image;
-use pannier_model::{AllocClientStatus, Allocation, NodeId};
+use pannier_model::{Allocation, NodeId};
 use pannier_state::State;
 
 /// Whether the node runs a task of the namespace with an image from this registry, or downloads that image ahead of the task.
@@ -13,42 +12,11 @@ pub(super) fn is_needed(state: &State, node: NodeId, namespace: &str, registry: 
     state.workloads_on_node(node).any(|allocation| *allocation.job.key.namespace == *namespace && pulls(&allocation))
 }
 
-/// The repository that a node before 0.17 is about to pull from. Such a node names only the registry. If its starting tasks use several
-/// repositories, the result is their common path, which may be empty.
-pub(super) fn awaited_repository(state: &State, node: NodeId, namespace: &str, registry: &str) -> String {
-    let mut starting = Vec::new();
-    let mut running = Vec::new();
-    for allocation in state.workloads_on_node(node).filter(|allocation| *allocation.job.key.namespace == *namespace) {
-        let Some(group) = state.specification(&allocation.job).and_then(|job| job.group(&allocation.group)) else { continue };
-        let repositories = if allocation.client_status == AllocClientStatus::Pending { &mut starting } else { &mut running };
-        for task in group.tasks.iter().filter(|task| task.may_pull_from(registry)) {
-            repositories.push(repository_of_image(task.config.text("image")));
-        }
-    }
-    common_path(if starting.is_empty() { &running } else { &starting })
-}
-
-fn common_path(paths: &[String]) -> String {
-    let Some((first, others)) = paths.split_first() else { return String::new() };
-    let mut common: Vec<&str> = first.split('/').collect();
-    for other in others {
-        let length = common.iter().zip(other.split('/')).take_while(|(left, right)| **left == *right).count();
-        common.truncate(length);
-    }
-    common.join("/")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use pannier_model::{ConfigValue, JobType, fixtures};
     use pannier_util::clock::Timestamp;
-
-    #[test]
-    fn a_common_path_has_only_whole_parts() {
-        assert_eq!(common_path(&["team/app".to_owned(), "team/api".to_owned()]), "team");
-        assert_eq!(common_path(&["team/app".to_owned(), "teams/app".to_owned()]), "");
-    }
 
     #[test]
     fn a_node_gets_only_the_logins_for_its_own_images() {

@@ -11,6 +11,7 @@ pub(crate) mod link_requests;
 mod logins;
 pub(crate) mod maintenance;
 pub(crate) mod missed_heartbeats;
+mod outdated;
 pub(crate) mod packed_jobs;
 pub(crate) mod polls;
 pub(crate) mod push_limiter;

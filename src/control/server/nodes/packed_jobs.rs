@@ -6,13 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use pannier_model::run_text::Literal;
-use pannier_model::{Job, JobType, run};
+use pannier_model::{Job, JobType};
 use pannier_rpc::{RpcError, pack_job};
 
 /// The cache is cleared when it would exceed this many bytes.
 const MAX_BYTES: usize = 8 << 20;
-/// The first level whose nodes know projects with `sites`.
-const SITES_LEVEL: u32 = 17;
 
 /// Keyed by the specification's address and the nodes' schema level. The `Arc` is kept, so that the address cannot be reused.
 #[derive(Default)]
@@ -28,12 +26,12 @@ impl PackedJobs {
             return Ok(packed.clone());
         }
         let release = job.release.as_ref().and_then(|release| release.for_nodes());
-        let has_text_rules = *job.literal() != Literal::Nothing || (job.protects_scripts() && level >= run::SINCE);
+        let has_text_rules = *job.literal() != Literal::Nothing || job.protects_scripts();
         let run = job.run.clone().filter(|run| has_text_rules || !run.inputs.is_empty());
         // A node needs no stages, but it has to know that the job has some: it then keeps the versions of the job's variables, and
         // recognises a project with `sites`.
-        let staging = if job.staging.is_some() && level >= SITES_LEVEL { Some(Arc::default()) } else { None };
-        // Nodes do not need the submitter, the tags and the batch. Without them, an earlier program can still read their journals.
+        let staging = job.staging.as_ref().map(|_| Arc::default());
+        // Nodes do not need the submitter, the tags and the batch.
         let packed = pack_job(
             &Arc::new(Job { submitter: None, image_tags: Vec::new(), informs_handlers: false, staging, release, run, ..Job::clone(job) }),
             level,

@@ -15,7 +15,7 @@ pub use self::routes::NodeRoutes;
 pub(crate) use self::routes::{RouteProber, RouteProbes};
 pub(crate) use self::turns::ReleaseQueues;
 use crate::{Registered, Server, ServerError};
-use pannier_model::{Job, JobKey, Text, project_release};
+use pannier_model::{Job, JobKey, Text};
 use pannier_releases::{Change, Refusal, StoredVariable, Submission, Writes};
 use pannier_state::command::IndexFound;
 use pannier_state::{Rejection, State};
@@ -25,11 +25,6 @@ use pannier_util::clock::Timestamp;
 const MAX_ATTEMPTS: usize = 8;
 
 impl Server {
-    /// Whether all servers can store releases.
-    pub async fn can_release(&self) -> bool {
-        Box::pin(self.raft().can_use_level(project_release::SINCE)).await
-    }
-
     /// Plans and writes a release. It checks no permissions, and takes submitted jobs as valid and complete.
     pub async fn release_project(&self, key: &JobKey, submission: Submission) -> Result<Vec<(Text, Registered)>, ServerError> {
         self.change_project(key, |state| self.plan_release(state, key, &submission)).await

@@ -36,14 +36,10 @@ impl Server {
         }
         let checked = self.store().load();
         let has_turn = self.require_turn(&checked, key, &writes)?;
-        if !writes.kept_steps.is_empty() && !Box::pin(self.raft().can_use_level(Release::KEPT_STEPS_SINCE)).await {
-            writes.kept_steps.clear();
-        }
         for write in &mut writes.jobs {
             if let JobAction::Register(submitted) = &mut write.action {
-                self.check_node_schedules(&submitted.job).await?;
                 Box::pin(self.pin_new_tags(&mut submitted.job)).await;
-                self.require_node_meta(&mut submitted.job).await;
+                submitted.job.require_node_meta();
             }
         }
         if let Some(new) = writes.releases.last().filter(|release| release.create_index == 0) {
@@ -55,7 +51,7 @@ impl Server {
         }
         let variables = Box::pin(self.variable_changes(key, &writes)).await?;
         let mut change = self.project_change(key, &writes, variables)?;
-        if has_turn && Box::pin(self.raft().can_use_level(ProjectChange::CHECKS_STEPS_SINCE)).await {
+        if has_turn {
             change.steps_checked_at = Some(checked.index());
         }
         let jobs: Vec<_> = change.jobs.iter().map(|job| (job.id.clone(), job.evaluation.as_ref().map(|row| row.id))).collect();

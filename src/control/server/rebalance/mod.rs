@@ -16,7 +16,7 @@ use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::{Server, ServerError, View, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::download::{Download, Purpose};
-use pannier_model::rebalance::{Pin, Rebalance, Skip, Stage};
+use pannier_model::rebalance::{Rebalance, Skip, Stage};
 use pannier_model::{AllocId, EvalTrigger};
 use pannier_scheduler::{plan_rebalance, plan_rebalance_keeping_single};
 use pannier_state::objects::Write;
@@ -31,7 +31,7 @@ impl Server {
         if !run.is_running() || run.moves.iter().any(|row| matches!(row.stage, Stage::Moving(_))) {
             return BTreeMap::new();
         }
-        let step = blocking::in_place(|| step::step(state, run, &self.gate.permits(), true, Timestamp::now()));
+        let step = blocking::in_place(|| step::step(state, run, &self.gate.permits(), Timestamp::now()));
         if !step.leave.is_empty() {
             return BTreeMap::new();
         }
@@ -61,10 +61,7 @@ impl Server {
                 }
                 (ChangeRebalance::Start { packs, keeps_single, is_dry_run }, None) => {
                     let planner = if keeps_single { plan_rebalance_keeping_single } else { plan_rebalance };
-                    let mut plan = blocking::in_place(|| planner(&View(&state), packs));
-                    if keeps_single && !Box::pin(self.raft().can_use_level(Rebalance::NEWER_REASONS_SINCE)).await {
-                        plan.pinned.retain(|group| group.reason != Pin::OnlyInstance);
-                    }
+                    let plan = blocking::in_place(|| planner(&View(&state), packs));
                     let now = Timestamp::now();
                     let run = Rebalance { started_at: now, updated_at: now, ..plan };
                     if is_dry_run || run.moves.is_empty() {
@@ -118,12 +115,11 @@ impl Controller for Rebalancer {
         let run = state.object::<Rebalance>(&()).filter(|run| run.is_running());
         (self.is_running, self.next) = (run.is_some(), None);
         let Some(run) = run else { return Ok(()) };
-        let awaits_downloads = Box::pin(server.raft().can_use_level(Rebalance::NEWER_REASONS_SINCE)).await;
         let passage = server.gate.enter().await;
         let state = server.store().load();
         let began = Instant::now();
         let now = Timestamp::now();
-        let step = blocking::in_place(|| step::step(&state, run, &passage.permits, awaits_downloads, now));
+        let step = blocking::in_place(|| step::step(&state, run, &passage.permits, now));
         server.gate.permit(step.leave.iter().copied());
         drop(passage);
         (self.took, self.next) = (began.elapsed(), step.next);

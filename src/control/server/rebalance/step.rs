@@ -56,8 +56,7 @@ struct Starts {
     waits: BTreeMap<AllocId, Wait>,
 }
 
-/// `awaits_downloads`: whether all servers know moves that wait for downloads.
-pub fn step(state: &State, run: &Rebalance, permits: &Permits, awaits_downloads: bool, now: Timestamp) -> Step {
+pub fn step(state: &State, run: &Rebalance, permits: &Permits, now: Timestamp) -> Step {
     let (mut run, mut times) = (run.clone(), Vec::new());
     let (mut moving, mut is_placing) = (0, false);
     for row in &mut run.moves {
@@ -79,7 +78,7 @@ pub fn step(state: &State, run: &Rebalance, permits: &Permits, awaits_downloads:
         let first = run.moves.iter().find(|row| row.stage == Stage::Waiting);
         Starts { waits: first.map(|row| (row.alloc, Wait::Placement)).into_iter().collect(), ..Starts::default() }
     } else {
-        start(state, &mut run, permits, moving, awaits_downloads, now, &mut times)
+        start(state, &mut run, permits, moving, now, &mut times)
     };
     Step { run, leave, downloads, waits, next: times.into_iter().filter(|time| *time > now).min() }
 }
@@ -123,15 +122,7 @@ fn progress(
 }
 
 /// Starts the moves whose turn has come. A move takes its turn from the start of its download.
-fn start(
-    state: &State,
-    run: &mut Rebalance,
-    permits: &Permits,
-    moving: usize,
-    awaits_downloads: bool,
-    now: Timestamp,
-    times: &mut Vec<Timestamp>,
-) -> Starts {
+fn start(state: &State, run: &mut Rebalance, permits: &Permits, moving: usize, now: Timestamp, times: &mut Vec<Timestamp>) -> Starts {
     let view = View(state);
     let mut check = None;
     let mut budgets = MoveBudgets::new(state, permits, now);
@@ -164,7 +155,7 @@ fn start(
             stalled.push((row, Skip::Unhealthy, run.updated_at + migrate.healthy_deadline));
             continue;
         }
-        let download = moves::for_rebalancing(state, old, row.target).filter(|_| awaits_downloads);
+        let download = moves::for_rebalancing(state, old, row.target);
         if let Some(cause) = download.as_ref().and_then(Download::failure) {
             (row.stage, row.download_error) = (Stage::Skipped(Skip::DownloadFailed), cause.clone());
             continue;

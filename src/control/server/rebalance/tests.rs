@@ -20,7 +20,7 @@ use pannier_util::clock::Timestamp;
 const START: Timestamp = Timestamp(1_000_000_000_000);
 
 fn step(state: &State, run: &Rebalance, now: Timestamp) -> Step {
-    super::step::step(state, run, &Default::default(), true, now)
+    super::step::step(state, run, &Default::default(), now)
 }
 
 fn after(seconds: u64) -> Timestamp {

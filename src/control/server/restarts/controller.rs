@@ -16,7 +16,7 @@ use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::gate::RECHECK;
 use crate::{Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
-use pannier_model::restart::{self, Cause, Restart, RestartOptions, RestartStatus};
+use pannier_model::restart::{Cause, Restart, RestartOptions, RestartStatus};
 use pannier_model::{AllocId, Allocation, EvalTrigger, Job, JobKey, JobType};
 use pannier_rpc::restart_turn::TURN_TTL;
 use pannier_state::objects::Write;
@@ -182,10 +182,7 @@ impl Restarter {
         state: &State,
         Effects { write, orders, options }: Effects,
     ) -> Result<(), ServerError> {
-        // While a server has an older release, restarts for templates go on without their record.
-        if let Some(write) = write
-            && Box::pin(server.raft().can_use_level(restart::SINCE)).await
-        {
+        if let Some(write) = write {
             server.propose(write.into()).await?;
         }
         let ordered = orders.into_iter().filter_map(|id| state.allocation(id));

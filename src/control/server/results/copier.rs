@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -13,7 +12,7 @@ use super::packs::{FULL_PACK_BYTES, PackWriter};
 use super::{NoResults, is_reachable, retention};
 use crate::controller::{Controller, MAX_SLEEP, OnError, RoundError, changed};
 use crate::{Server, ServerError};
-use pannier_model::kept_result::{self, CopyOutcome, NotCopied, ResultSource};
+use pannier_model::kept_result::{CopyOutcome, NotCopied, ResultSource};
 use pannier_model::run_result::{COPY_BUDGET, MAX_RESULTS, NodeResult, ResultParts, ResultRequest, WantedResult};
 use pannier_model::{NodeId, log_settings};
 use pannier_state::runs::NewCopies;
@@ -38,8 +37,6 @@ const FIRST_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct ResultCopier {
     runs: watch::Receiver<u64>,
     nodes: watch::Receiver<u64>,
-    /// The last change of a run before this server began to lead.
-    first_index: u64,
     requests: JoinSet<Response>,
     /// When each open request began.
     asked: BTreeMap<NodeId, Instant>,
@@ -94,7 +91,6 @@ impl Controller for ResultCopier {
         Self {
             runs: store.watch_table(Table::Runs),
             nodes: store.watch_table(Table::Nodes),
-            first_index: store.load().table_index(Table::Runs),
             requests: JoinSet::new(),
             asked: BTreeMap::new(),
             memory: Arc::new(Semaphore::new(MAX_REQUESTS)),
@@ -149,11 +145,6 @@ impl Controller for ResultCopier {
             if is_due || server.store().load().nodes_with_awaited_results().next().is_some() {
                 break;
             }
-        }
-        // A single server can return to an older release until it uses the level. So only a change of a run begins that use.
-        let has_new_runs = server.store().load().table_index(Table::Runs) > self.first_index;
-        if has_new_runs && !server.copies_results() && Box::pin(server.raft().can_use_level(kept_result::SINCE)).await {
-            server.results.has_begun.store(true, Ordering::Relaxed);
         }
         if Instant::now() < self.urgent_until {
             return;

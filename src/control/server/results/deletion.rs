@@ -11,7 +11,7 @@ use super::packs::PackWriter;
 use super::retention::deletion_of;
 use crate::run_archive::controller::segment_without;
 use crate::{Server, ServerError};
-use pannier_model::kept_result::{self, ByteSpan, KeptResult, ResultPack};
+use pannier_model::kept_result::{ByteSpan, KeptResult, ResultPack};
 use pannier_model::run::RunRecord;
 use pannier_model::run_archive::{RunQuery, RunRange, RunSegment};
 use pannier_model::{AllocId, JobKey, NodeId};
@@ -43,9 +43,6 @@ impl Server {
     pub(crate) async fn delete_runs(&self, runs: DeletedRuns) -> Result<u64, ServerError> {
         if let Some(index) = self.written_before() {
             return Ok(index);
-        }
-        if !Box::pin(self.raft().can_use_level(kept_result::SINCE)).await {
-            return Err(ServerError::NotSupported("the deletion of runs needs pannier 0.18 on all servers; upgrade them first".into()));
         }
         let turn = self.results.turn.lock().await;
         let state = self.store().load();

@@ -9,13 +9,12 @@ mod packs;
 mod reading;
 pub(crate) mod retention;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 
 use crate::Server;
-use pannier_model::{AllocId, NodeId, NodeStatus, kept_result};
+use pannier_model::{AllocId, NodeId, NodeStatus};
 use pannier_rpc::results::{ResultCall, ResultResponse};
 use pannier_state::State;
 
@@ -44,8 +43,6 @@ pub trait NodeResults: Send + Sync + 'static {
 #[derive(Default)]
 pub(crate) struct Results {
     nodes: OnceLock<Weak<dyn NodeResults>>,
-    /// The copier has decided to begin the use of [`kept_result::SINCE`].
-    has_begun: AtomicBool,
     /// Notified when a request waits for copies.
     wanted: tokio::sync::Notify,
     /// Held from the reading of records or packs until their change is committed.
@@ -61,8 +58,7 @@ impl Server {
 
     /// Whether awaited results get their copies.
     pub(crate) fn copies_results(&self) -> bool {
-        let has_level = self.results.has_begun.load(Ordering::Relaxed) || self.raft().level_in_use() >= kept_result::SINCE;
-        has_level && self.results.nodes.get().is_some()
+        self.results.nodes.get().is_some()
     }
 
     /// Lets the leader copy the awaited results now, without waiting for further ones. Returns whether the cluster copies results.

@@ -11,7 +11,7 @@ use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::stored_files::FileError;
 use crate::{Server, ServerError};
 use pannier_model::run::RunRecord;
-use pannier_model::run_archive::{RunRange, RunSegment};
+use pannier_model::run_archive::RunSegment;
 use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::runs::DeletedRuns;
 use pannier_state::{Command, State, Table};
@@ -127,12 +127,7 @@ pub(crate) async fn archive(server: &Server) -> Result<(), ServerError> {
     write(server, &retention::renewed_inputs(&state, &records, Timestamp::now())).await?;
 
     let number = state.objects::<RunSegment>().next_back().map_or(1, |newest| newest.number + 1);
-    let mut described = segment::describe(number, file, &records);
-    if !Box::pin(server.raft().can_use_level(RunRange::START_INDEXES_SINCE)).await {
-        for range in &mut described.ranges {
-            range.start_indexes = None;
-        }
-    }
+    let described = segment::describe(number, file, &records);
     // An earlier attempt with an unknown outcome may have taken the number.
     let row = Write::put(described).if_index(Some(0));
     let through = sequences[records.len() - 1];

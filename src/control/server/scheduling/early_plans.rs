@@ -21,9 +21,6 @@ use pannier_state::{Command, Reply};
 use pannier_util::clock::Timestamp;
 use pannier_util::sync::lock;
 
-/// The format level that added [`Command::ApplyPlanAt`].
-const SINCE: u32 = 17;
-
 /// After this time a registration goes on without a plan.
 const MAX_WAIT: Duration = Duration::from_millis(250);
 
@@ -93,7 +90,7 @@ impl Server {
         let state = self.store().load();
         let is_update = matches!(command, Command::RegisterJob { job, .. } if state.job(&job.key).is_some());
         let is_busy = self.has_entries_after(state.log_index()) || small_jobs::may_have_waiting_work(&state, Timestamp::now());
-        self.raft().level_in_use() >= SINCE && !is_update && !is_busy
+        !is_update && !is_busy
     }
 
     /// It may miss the newest entries.

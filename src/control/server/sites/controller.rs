@@ -16,12 +16,11 @@ use pannier_model::site::{Replacement, Site};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, Text, Volume};
 use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
-use pannier_state::objects::Object as _;
 use pannier_state::{Command, State, Table};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 
-/// How often a replacement that is blocked, or a row that an older server prevents, is tried again.
+/// How often a replacement that is blocked is tried again.
 const RECHECK: Duration = Duration::from_secs(5);
 
 pub(crate) struct SiteKeeper {
@@ -52,7 +51,7 @@ impl Controller for SiteKeeper {
         let replaced: Vec<Arc<Site>> = state.objects::<Site>().filter(|site| site.replacement.is_some()).cloned().collect();
         self.has_open_work = !writes.is_empty() || replaced.iter().any(|site| site.replacement.as_ref().is_some_and(has_new_box));
         let mut result = Ok(());
-        if !writes.is_empty() && Box::pin(server.raft().can_use_level(Site::SINCE)).await {
+        if !writes.is_empty() {
             result = server.propose(Command::WriteObjects { writes }).await.map(drop);
         }
         for site in replaced {
@@ -117,7 +116,7 @@ async fn order_downloads(server: &Server, name: &str) -> Result<(), ServerError>
     let state = server.store().load();
     let Some(site) = state.site(name) else { return Ok(()) };
     let Some(replacement) = &site.replacement else { return Ok(()) };
-    let writes = server.download_writes(&state, for_replacement(&state, site, replacement)).await;
+    let writes = server.download_writes(&state, for_replacement(&state, site, replacement));
     if writes.is_empty() {
         return Ok(());
     }

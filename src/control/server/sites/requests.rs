@@ -6,7 +6,7 @@ use crate::volumes::restore_cancellation;
 use crate::{Server, ServerError};
 use pannier_model::site::Site;
 use pannier_model::{NodeId, Volume};
-use pannier_state::objects::{AnyWrite, Object as _, Write};
+use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::site_requests::{ChangeSite, ReplacementPlan, SiteAction, SiteChanged};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
@@ -14,9 +14,6 @@ use pannier_util::shell::quoted;
 
 impl Server {
     pub(crate) async fn change_site(&self, request: ChangeSite) -> Result<SiteChanged, ServerError> {
-        if !Box::pin(self.raft().can_use_level(Site::SINCE)).await {
-            return Err(ServerError::NotSupported("sites need pannier 0.18 on all servers; finish the upgrade first".into()));
-        }
         let mut attempt = 1;
         loop {
             match Box::pin(self.try_site_change(&request)).await {

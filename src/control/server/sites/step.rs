@@ -26,9 +26,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30 * 60);
 /// The least time between the starts of two restores of a volume.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The first release whose nodes can continue an interrupted copy.
-const CONTINUES_COPIES_SINCE: &str = "0.18.0";
-
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     Write(Vec<AnyWrite>),
@@ -89,12 +86,7 @@ pub(super) fn next(state: &State, site: &Site, replacement: &Replacement, now: T
         return Step::Blocked(problem);
     }
     match move_together(state, &together, new, now) {
-        Ok(row) => {
-            let can_continue = [row.source, row.target]
-                .into_iter()
-                .all(|id| state.node(id).is_some_and(|node| !node.is_older_than(CONTINUES_COPIES_SINCE)));
-            Step::Move(Box::new(VolumeMove { waits_for_nodes: can_continue && !has_other_sources(replacement, &row), ..row }))
-        }
+        Ok(row) => Step::Move(Box::new(VolumeMove { waits_for_nodes: !has_other_sources(replacement, &row), ..row })),
         Err(problem) => Step::Blocked(problem),
     }
 }

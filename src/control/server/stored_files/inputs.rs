@@ -15,7 +15,7 @@ use pannier_model::run_archive::StoredInput;
 use pannier_model::{AllocId, NodeId, Text};
 use pannier_raft::Consistency;
 use pannier_rpc::LinkError;
-use pannier_rpc::stored_files::{InputRequest, InputTransfer};
+use pannier_rpc::stored_files::InputTransfer;
 use pannier_state::Command;
 use pannier_state::objects::{AnyWrite, Write};
 use pannier_transfer::Reply;
@@ -55,14 +55,8 @@ impl Server {
         reply.map_err(|error| LinkError::Refused(error.to_string()))
     }
 
-    /// Nodes of 0.17 ask this.
-    pub(crate) async fn input_piece(&self, node: NodeId, request: InputRequest) -> Result<Bytes, LinkError> {
-        let file = self.permitted_input(node, request.allocation, &request.name).await?;
-        self.read_plain_piece(file.id, request.offset).await.map_err(|error| LinkError::Refused(error.to_string()))
-    }
-
     /// A node gets only the inputs of its own unfinished allocations.
-    async fn permitted_input(&self, node: NodeId, allocation: AllocId, name: &Text) -> Result<HashedFile, LinkError> {
+    pub(crate) async fn permitted_input(&self, node: NodeId, allocation: AllocId, name: &Text) -> Result<HashedFile, LinkError> {
         if self.requested_input(node, allocation, name).is_err() {
             // The node may have its allocation from a server with a newer state.
             self.raft().read_barrier(Consistency::Lease).await.map_err(|_| LinkError::NoLeader)?;

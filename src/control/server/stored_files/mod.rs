@@ -18,7 +18,6 @@ use hyper::{Request, Response};
 
 use crate::{Server, ServerError};
 use pannier_rpc::node_link::path;
-use pannier_rpc::stored_files::PLAIN_PIECE_BYTES;
 use pannier_rpc::{Body, Channel, Inbound, RpcError};
 use pannier_transfer::{MAX_REQUEST_BYTES, TransferError};
 use pannier_util::byte_size::human_size;
@@ -87,14 +86,6 @@ impl Server {
                     Ok(self.answer_from_disk(asked).await.unwrap_or_else(pannier_transfer::Reply::missing))
                 };
                 pannier_rpc::respond(request, MAX_REQUEST_BYTES + 1024, answer).await
-            }
-            // Servers of 0.17 ask this.
-            path::FILE_PIECE => {
-                let read = |(id, offset): (FileId, u64)| async move {
-                    let piece = self.files.read(id, offset, PLAIN_PIECE_BYTES).await;
-                    piece.map(Bytes::from).map_err(|error| RpcError::Failed(error.to_string()))
-                };
-                pannier_rpc::respond(request, 1024, read).await
             }
             path::FETCH_FILE => {
                 let fetch = |file: HashedFile| async move {

@@ -12,7 +12,6 @@ use pannier_model::run::RunStatus;
 use pannier_model::run_archive::{RunOrder, RunPage, RunQuery, RunSegment};
 use pannier_model::{AllocId, JobKey, JobType, NodeId, fixtures};
 use pannier_rpc::LinkError;
-use pannier_rpc::stored_files::InputRequest;
 use pannier_state::Table;
 
 fn key(id: &str) -> JobKey {
@@ -118,8 +117,7 @@ async fn an_input_is_stored_whole_and_only_for_its_namespace() {
     let state = server.store().load();
     assert_eq!(state.input_file("default", &file.sha256).map(|stored| stored.bytes), Some(3));
     assert_eq!(state.input_file("other", &file.sha256), None);
-    let request = InputRequest { allocation: AllocId(1), name: file.sha256, offset: 0 };
-    assert!(matches!(server.input_piece(NodeId(1), request).await, Err(LinkError::Refused(_))));
+    assert!(matches!(server.permitted_input(NodeId(1), AllocId(1), &file.sha256).await, Err(LinkError::Refused(_))));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -36,13 +36,3 @@ async fn a_new_cluster_commits_a_small_job_with_its_allocation() {
     }
     panic!("each job took two commits");
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgraded_server_keeps_its_level_and_takes_two_commits() {
-    let lone = Lone::start().await;
-    // As an earlier release did it, without raising the level.
-    lone.server.register_node(fixtures::node(1)).await.unwrap();
-    LocalLink(Arc::clone(&lone.server)).register(fixtures::node(1)).await.unwrap();
-    assert!(lone.server.raft().level_in_use() < 17);
-    assert!(is_published_alone(&lone, "web").await);
-}

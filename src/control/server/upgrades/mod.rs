@@ -5,6 +5,7 @@
 //! runs, or else its copy.
 
 mod decision;
+mod latecomers;
 mod nodes;
 mod transfer;
 
@@ -26,6 +27,7 @@ use pannier_model::NodeId;
 use pannier_model::agent_upgrade::{AgentUpgrade, UpgradeStatus, UpgradeStep};
 use pannier_model::security::Identity;
 use pannier_raft::Consistency;
+use pannier_scheduler::add_latecomers;
 use pannier_state::objects::Write;
 use pannier_state::requests::{Request as _, Responder};
 use pannier_state::{State, Table};
@@ -65,7 +67,7 @@ async fn remove_unused_programs(context: &Context) {
             continue;
         }
         for (checksum, path) in files {
-            let is_needed = server.store().load().objects::<AgentUpgrade>().any(|row| *row.checksum == *checksum && row.needs_program());
+            let is_needed = server.store().load().objects::<AgentUpgrade>().any(|row| *row.checksum == *checksum && row.keeps_program());
             if !is_needed {
                 context.copies.remove(path).await;
             }
@@ -77,6 +79,7 @@ async fn remove_unused_programs(context: &Context) {
 struct Upgrades {
     context: Arc<Context>,
     upgrades: watch::Receiver<u64>,
+    nodes: watch::Receiver<u64>,
     /// The checksum of this server's program.
     own_checksum: Option<String>,
     /// By the start of the upgrade, which tells it from one that replaces it.
@@ -95,19 +98,24 @@ impl Controller<Arc<Context>> for Upgrades {
     const ON_ERROR: OnError = OnError::Wait;
 
     fn new(context: &Arc<Context>) -> Self {
-        let upgrades = context.server.store().watch_table(Table::AgentUpgrades);
-        Self { context: Arc::clone(context), upgrades, own_checksum: None, work: BTreeMap::new(), finished: Arc::default() }
+        let [upgrades, nodes] = [Table::AgentUpgrades, Table::Nodes].map(|table| context.server.store().watch_table(table));
+        Self { context: Arc::clone(context), upgrades, nodes, own_checksum: None, work: BTreeMap::new(), finished: Arc::default() }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         self.upgrades.mark_unchanged();
+        self.nodes.mark_unchanged();
         let rows: Vec<Arc<AgentUpgrade>> = server.store().load().objects::<AgentUpgrade>().cloned().collect();
         self.work.retain(|key, _| rows.iter().any(|row| row.started_at == key.0));
         for before in rows {
-            if !is_in_progress(&before) {
+            if !is_in_progress(&before) && latecomers::of(&before, &server.store().load()).is_empty() {
                 continue;
             }
             let program = self.program_of(&before).await;
+            // The servers have got another program by hand since this upgrade.
+            if !is_in_progress(&before) && program.is_none() {
+                continue;
+            }
             let after = self.decide(&server.store().load(), &before, program.is_some());
             if after != *before {
                 let (write, mut index) = (Write::put(after.clone()).if_index(Some(before.modify_index)), None);
@@ -121,10 +129,17 @@ impl Controller<Arc<Context>> for Upgrades {
 
     async fn wait(&mut self, server: &Server) {
         let is_busy = server.store().load().objects::<AgentUpgrade>().any(|row| is_in_progress(row));
+        let awaits_latecomers = server.store().load().objects::<AgentUpgrade>().any(|row| row.status == UpgradeStatus::Complete);
+        // The pause lets one round cover many registrations.
+        let nodes_have_changed = async {
+            changed(&mut self.nodes).await;
+            sleep(ROUND_INTERVAL).await;
+        };
         tokio::select! {
             () = changed(&mut self.upgrades) => {}
             () = self.finished.notified() => {}
             () = sleep(ROUND_INTERVAL), if is_busy => {}
+            () = nodes_have_changed, if awaits_latecomers => {}
         }
     }
 }
@@ -147,6 +162,7 @@ impl Upgrades {
 
     fn decide(&self, state: &State, before: &AgentUpgrade, has_program: bool) -> AgentUpgrade {
         let (mut upgrade, now) = (before.clone(), Timestamp::now());
+        add_latecomers(&mut upgrade, &latecomers::of(before, state), state.nodes().map(|node| &**node));
         let mut prepared = BTreeSet::new();
         for (id, target) in &mut upgrade.targets {
             let work = self.work.get(&(before.started_at, *id)).filter(|work| work.step == target.step);

@@ -15,9 +15,6 @@ use pannier_model::agent_upgrade::UpgradeStep;
 use pannier_model::{NodeId, Text};
 use pannier_util::clock::Timestamp;
 
-/// Servers of this level answer the downloads of programs.
-const DOWNLOAD_LEVEL: u32 = 18;
-
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -74,7 +71,7 @@ impl Transfer {
                 }
                 Some(DownloadState::Complete) => return Outcome::Prepared,
                 Some(DownloadState::Failed(cause)) => return Outcome::Failed(short(cause)),
-                None if !self.uses_download(&program).await => return Outcome::Prepared,
+                None if !program.can_download => return Outcome::Prepared,
                 None => match timeout(RESPONSE_TIMEOUT, self.agents.start_download(self.node, &self.checksum, self.order)).await {
                     Ok(Ok(())) => self.server.note_transfer(self.node, TransferSubject::Program, 0, 0),
                     Ok(Err(TransferError::Refused(cause))) => return Outcome::Failed(short(&cause)),
@@ -93,7 +90,7 @@ impl Transfer {
         let is_downloaded = self.download_of(&program) == Some(&DownloadState::Complete);
         let installed = if is_downloaded {
             self.agents.install(self.node, &self.checksum).await
-        } else if self.uses_download(&program).await {
+        } else if program.can_download {
             // The agent has restarted since its download. It finds the file again at the next order.
             return Outcome::Away;
         } else {
@@ -118,10 +115,6 @@ impl Transfer {
 
     fn download_of<'a>(&self, program: &'a RunningProgram) -> Option<&'a DownloadState> {
         program.download.as_ref().filter(|(order, _)| *order == self.order).map(|(_, state)| state)
-    }
-
-    async fn uses_download(&self, program: &RunningProgram) -> bool {
-        program.can_download && Box::pin(self.server.raft().can_use_level(DOWNLOAD_LEVEL)).await
     }
 }
 

@@ -8,10 +8,10 @@ use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::{Server, ServerError};
 use pannier_model::volume::VolumeOperation;
 use pannier_model::volume_backup::{BackupSubject, Backups};
-use pannier_model::volume_copy::{CopyRecord, NodeCopies, VolumeCopy};
+use pannier_model::volume_copy::{NodeCopies, VolumeCopy};
 use pannier_model::{NodeId, Text, Volume};
 use pannier_rpc::volumes::CopyWork;
-use pannier_state::objects::{Object as _, Write};
+use pannier_state::objects::Write;
 use pannier_state::volume_copies::ListedCopy;
 use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
@@ -53,14 +53,6 @@ pub(super) fn work(state: &State, node: NodeId) -> Option<CopyWork> {
 
 /// The node repeats its report until its work lists these copies.
 pub(super) async fn record(server: &Server, node: NodeId, mut copies: Vec<VolumeCopy>) -> Result<(), ServerError> {
-    if !server.raft().can_use_level(NodeCopies::SINCE).await {
-        return Ok(());
-    }
-    if copies.iter().any(|copy| copy.copied_at().is_some()) && !server.raft().can_use_level(CopyRecord::TIME_SINCE).await {
-        for record in copies.iter_mut().filter_map(|copy| copy.record.as_mut()) {
-            record.copied_at = None;
-        }
-    }
     let state = server.store().load();
     let Some(node_name) = state.node(node).map(|row| row.name.clone()) else { return Ok(()) };
     copies.retain(|copy| copy.recorded().is_none_or(|volume| volume.id == copy.volume));

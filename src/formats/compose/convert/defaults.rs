@@ -7,12 +7,9 @@ use crate::{Defaults, Target};
 
 /// The file wins over the cluster.
 pub fn choose(extension: &Fields<'_>, target: &Target) -> Defaults {
-    let implied = if target.is_earlier_cluster { Defaults::Legacy } else { target.defaults.unwrap_or(Defaults::Docker) };
+    let implied = target.defaults.unwrap_or(Defaults::Docker);
     let Some(field) = extension.get("defaults") else { return implied };
     let written = field.choice(&[Defaults::Docker.name(), Defaults::Legacy.name()]).and_then(Defaults::from_name);
-    if written == Some(Defaults::Docker) && target.is_earlier_cluster {
-        field.error("`defaults: docker` needs pannier 0.17", "upgrade the agents, or remove this setting");
-    }
     written.unwrap_or(implied)
 }
 
@@ -22,19 +19,12 @@ pub fn warn_of_legacy(context: &Context<'_>, extension: &Fields<'_>) {
         return;
     }
     let differences: Vec<&str> = context.legacy_differences.borrow().iter().copied().collect();
-    let awaits_upgrade = context.options.target.awaits_upgrade;
-    if differences.is_empty() && !awaits_upgrade {
+    if differences.is_empty() {
         return;
     }
     let knows_cluster = context.options.target.is_of_cluster || context.options.confinement.is_some();
     let subject = if knows_cluster { "the project has" } else { "this command asks no cluster, so its output (not `compose up`) assumes" };
-    let mut message = format!("{subject} the defaults of pannier before 0.17");
-    if awaits_upgrade {
-        message += ", because some agents have not been upgraded";
-    }
-    if !differences.is_empty() {
-        message += &format!(": {}", differences.join("; "));
-    }
+    let message = format!("{subject} the defaults of pannier before 0.17: {}", differences.join("; "));
     let help = "`defaults: docker` in the top-level `x-pannier` gives it Docker's behaviour; `defaults: legacy` ends this warning";
     context.sources.warn(Place { line: 0, column: 0, ..extension.parent.place }, message, help);
 }

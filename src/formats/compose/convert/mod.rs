@@ -165,7 +165,7 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
         bytes_left: Cell::new(MAX_SOURCE),
         has_sites,
         has_main_job: !has_sites && !all.iter().copied().all(graph::has_global_mode),
-        separates_networks: separates.unwrap_or(!options.target.is_open) && !options.target.is_earlier_cluster,
+        separates_networks: separates.unwrap_or(!options.target.is_open),
         renews_services: defaults.is_docker()
             || separates == Some(true)
             || extension.get("binds").is_some()
@@ -342,7 +342,7 @@ fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mount
         references: References::new(format!("nomad/jobs/{}/{name}", role.job), Rc::clone(&context.variables)),
         role,
         defaults: context.defaults,
-        is_earlier: target.is_earlier_cluster || (target.earlier_services.contains(name) && !context.renews_services && !is_command),
+        is_earlier: target.earlier_services.contains(name) && !context.renews_services && !is_command,
         is_command,
         runs_at_most_once: false,
         schedule: None,

@@ -26,7 +26,7 @@ use crate::secrets::Secrets;
 use pannier_compose::{Omissions, ProjectVariables};
 use pannier_config::{Diagnostic, Severity};
 use pannier_jobspec::{VariableFile, VariableSources};
-use pannier_model::project::{Defaults, ImpliedDefaults};
+use pannier_model::project::Defaults;
 use pannier_util::{confined, text_file};
 
 /// The limit for all objects together, in bytes. They must fit into one request.
@@ -105,8 +105,8 @@ impl Options {
     }
 
     /// Decides about one of [`Directory::undecided_projects`].
-    pub fn note_defaults(&mut self, project: &str, implied: ImpliedDefaults) {
-        self.projects.entry(project.to_owned()).or_default().note_defaults(implied);
+    pub fn note_defaults(&mut self, project: &str, implied: Defaults) {
+        self.projects.entry(project.to_owned()).or_default().defaults = Some(implied);
     }
 
     /// Lets a Compose project keep what this job has of it. Other jobs are ignored.

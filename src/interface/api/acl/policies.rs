@@ -20,12 +20,6 @@ use pannier_state::objects::Write;
 use pannier_state::{State, Table};
 use pannier_wire::types::acl::{AclPolicy, JobAcl};
 
-/// Servers with a lower format level give no rights to a token that has an empty policy.
-const EMPTY_POLICY_LEVEL: u32 = 8;
-
-/// Servers with a lower format level take a stored policy for the built-in one with its name.
-const BUILT_IN_NAME_LEVEL: u32 = 14;
-
 /// Roles decide which policies a caller may read.
 const TABLES: &[Table] = &[Table::AclPolicies, Table::AclRoles];
 
@@ -69,13 +63,9 @@ pub async fn write(call: Call) -> HandlerResult {
     // Nomad's clients create empty policies. An unknown field may be the misspelt `Rules`.
     let is_empty = request.rules.is_empty() && !is_own_client(&call.headers) && call.warnings.all().is_empty();
     let policy = wanted(&call.api.server.store().load(), name, request, is_empty)?;
-    if is_empty {
-        call.api.cluster.require_level(EMPTY_POLICY_LEVEL).await?;
-    }
     let hides_built_in = built_in_policy(name).is_some() && call.api.server.store().load().named::<acl::AclPolicy>(name).is_none();
     if hides_built_in {
         keep_computed_names(&call.api.server.store().load(), name)?;
-        call.api.cluster.require_level(BUILT_IN_NAME_LEVEL).await?;
     }
     let mut response = submit(&call, Write::put(policy)).await?;
     if hides_built_in {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::header::USER_AGENT;
 use serde_json::json;
 
 use super::{own_token, policies, require_management, unknown_caller};
@@ -53,7 +52,7 @@ pub async fn own(call: Call) -> HandlerResult {
             policies: policies::own_names(&call, state).iter().flatten().map(|reference| referenced_policy(reference).to_owned()).collect(),
             ..AclToken::default()
         }),
-        _ => call.token.and_then(|digest| with_digest(state, &digest)).map(|token| with_secret(&call, token, call.secret.as_ref())),
+        _ => call.token.and_then(|digest| with_digest(state, &digest)).map(|token| with_secret(token, call.secret.as_ref())),
     };
     call.found(&view, &token.ok_or_else(unknown_caller)?)
 }
@@ -94,16 +93,11 @@ pub(super) fn shown_to(call: &Call, state: &State, token: &Token) -> AclToken {
     };
     // An agent that needs no tokens ignores a revoked one. It must not open anything there.
     let own = call.secret.as_ref().filter(|own| with_digest(state, &own.digest()).is_some());
-    with_secret(call, shown(state, token), own.and_then(open).as_ref())
+    with_secret(shown(state, token), own.and_then(open).as_ref())
 }
 
-/// The commands of releases before 0.8 get no secret: they would print it, and their output may go to a log.
-fn with_secret(call: &Call, token: AclToken, secret: Option<&Secret>) -> AclToken {
-    let release = call.headers.get(USER_AGENT).and_then(|agent| agent.as_bytes().strip_prefix(b"pannier/0."));
-    match secret {
-        Some(secret) if !matches!(release, Some([b'0'..=b'7', b'.', ..])) => AclToken { secret_id: secret.reveal(), ..token },
-        _ => token,
-    }
+fn with_secret(token: AclToken, secret: Option<&Secret>) -> AclToken {
+    AclToken { secret_id: secret.map(Secret::reveal).unwrap_or_default(), ..token }
 }
 
 /// Roles that were deleted are left out.

@@ -11,15 +11,12 @@ use pannier_auth::Secret;
 use pannier_model::acl::{AclBootstrap, AclRole, Token};
 use pannier_model::security::Digest;
 use pannier_model::{RoleId, Text, TokenId};
-use pannier_state::objects::{Object as _, Write};
+use pannier_state::objects::Write;
 use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 use pannier_wire::TOKEN_NOT_FOUND;
 use pannier_wire::types::acl::{AclRoleLink, AclToken};
-
-/// The format level that has `Token::sealed_secret`.
-const SEALED_SECRET_LEVEL: u32 = 8;
 
 /// What a token is created with.
 pub(crate) struct NewToken {
@@ -58,17 +55,7 @@ pub(crate) async fn issue(call: &Call, token: NewToken, issuer: Option<&Secret>)
     require_tokens(&call.api.server.store().load())?;
     let secret = Secret::generate_uuid();
     let mut token = token.into_stored(&secret);
-    if let Some(access) = token.built_in_access()
-        && call.api.cluster.require_level(Token::SINCE).await.is_err()
-    {
-        let ttl = token.expires_at.map(|end| end.since(token.created_at));
-        let made = call.api.cluster.create_api_token(token.name, access, ttl).await?;
-        let stored = Token::of_earlier_form(token.digest, &made.token);
-        return Ok(AclToken { secret_id: made.secret, ..shown(&call.api.server.store().load(), &stored) });
-    }
-    if let Some(issuer) = issuer
-        && call.api.cluster.require_level(SEALED_SECRET_LEVEL).await.is_ok()
-    {
+    if let Some(issuer) = issuer {
         token.sealed_secret = secret.seal_with(issuer, &token.id.to_string());
     }
     store(call, token, &secret, None).await

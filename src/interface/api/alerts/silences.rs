@@ -19,7 +19,6 @@ const MAX_SILENCES: usize = 1000;
 /// So the users of one namespace cannot use up those of the cluster.
 const MAX_IN_NAMESPACE: usize = 100;
 const MAX_COMMENT: usize = 500;
-const CREATION_TIME_LEVEL: u32 = 10;
 
 pub async fn list(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::Silences]).await?;
@@ -42,9 +41,8 @@ pub async fn add(call: Call) -> HandlerResult {
     check_room(&active.map(|silence| only_namespace(&silence.filter)).collect::<Vec<_>>(), only_namespace(&filter))
         .map_err(ApiError::bad_request)?;
     let (id, comment) = (format!("{:08x}", request_id::new_object() as u32).into(), asked.comment.into());
-    // A silence is needed most while servers are upgraded.
-    let created_at = call.api.cluster.require_level(CREATION_TIME_LEVEL).await.is_ok().then_some(now);
-    let silence = Silence { id, filter, until, created_at, comment, creator: call.submitter(), create_index: 0, modify_index: 0 };
+    let silence =
+        Silence { id, filter, until, created_at: Some(now), comment, creator: call.submitter(), create_index: 0, modify_index: 0 };
     let shown = api::Silence::from(&silence);
     writes.push(Write::put(silence).if_index(Some(0)).into());
     let index = call.api.server.submit(Command::WriteObjects { writes }).await?;

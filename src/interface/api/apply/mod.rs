@@ -17,6 +17,7 @@ use axum::http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use crate::call::{Call, HandlerResult};
 use crate::handles::ServerError;
@@ -29,7 +30,6 @@ use pannier_jobspec::json::unknown;
 use pannier_model::JobKey;
 use pannier_state::command::Request;
 use pannier_state::{Command, State};
-use pannier_util::cancellation::{CancelOnDrop, Cancellation};
 use pannier_wire::specification::is_api_json;
 
 /// A large request takes seconds and much memory.
@@ -41,8 +41,8 @@ const MAX_ROUNDS: usize = 4;
 pub async fn plan(call: Call) -> HandlerResult {
     call.api.server.read_barrier(false).await?;
     let turn = PLANNING.acquire().await;
-    let waiting = CancelOnDrop::default();
-    let cancellation = waiting.cancellation();
+    let cancellation = CancellationToken::new();
+    let _waiting = cancellation.clone().drop_guard();
     // Other threads than those of heartbeats do the work.
     let planning = tokio::task::spawn_blocking(move || -> HandlerResult {
         let _turn = turn;
@@ -90,7 +90,7 @@ struct Unit {
 struct Refusal(Vec<StepError>);
 
 impl Trial<'_> {
-    fn steps(&mut self, objects: &[ApplyObject], cancellation: &Cancellation) -> Vec<Step> {
+    fn steps(&mut self, objects: &[ApplyObject], cancellation: &CancellationToken) -> Vec<Step> {
         let mut steps = Vec::new();
         for kind in Kind::ALL {
             let mut waiting = projects::units(objects, kind);

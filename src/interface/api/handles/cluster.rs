@@ -9,9 +9,9 @@ use futures_util::future::BoxFuture;
 use super::ServerError;
 use super::server::{PendingResult, refuse};
 use crate::audit::AuditFilter;
+use pannier_model::TokenId;
 use pannier_model::autopilot::AutopilotConfig;
-use pannier_model::security::{Access, ApiToken, JoinToken, Role};
-use pannier_model::{Text, TokenId};
+use pannier_model::security::{JoinToken, Role};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::audit::AuditPage;
 
@@ -50,16 +50,6 @@ pub trait ClusterHandle: Send + Sync + 'static {
 
     /// Replaces the operator's token, and returns the new one.
     fn rotate_operator_token(&self) -> PendingResult<'_, String> {
-        refuse()
-    }
-
-    /// Fails unless all servers understand data of this format level.
-    fn require_level(&self, level: u32) -> PendingResult<'_, ()> {
-        refuse()
-    }
-
-    /// Creates a token for the API in the form that every release reads. Without `ttl`, it is valid until it is revoked.
-    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> PendingResult<'_, NewApiToken> {
         refuse()
     }
 
@@ -143,11 +133,4 @@ pub struct SavedState {
 pub struct NewJoinToken {
     pub token: JoinToken,
     pub text: String,
-}
-
-/// A new token for the API with its secret, which is shown only once.
-#[derive(Clone)]
-pub struct NewApiToken {
-    pub token: ApiToken,
-    pub secret: String,
 }

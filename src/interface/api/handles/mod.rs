@@ -14,7 +14,7 @@ mod run_output;
 mod server;
 
 pub use agent::{AgentDescription, AgentHandle, LogLevel, LogLine, RestrictError};
-pub use cluster::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerHealth};
+pub use cluster::{ClusterHandle, ClusterHealth, NewJoinToken, SavedState, ServerHealth};
 pub use error::NodeError;
 pub use exec::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
 pub use images::{ImageChunk, NodeImages};

@@ -94,8 +94,8 @@ pub trait ServerHandle: Send + Sync + 'static {
     }
 
     /// Selects the holder to which an image is sent first.
-    fn image_receiver<'a>(&'a self, state: &'a State, image: &'a PushedImage) -> BoxFuture<'a, Option<NodeId>> {
-        std::future::ready(state.node_for_image(image).map(|node| node.id)).boxed()
+    fn image_receiver(&self, state: &State, image: &PushedImage) -> Option<NodeId> {
+        state.node_for_image(image).map(|node| node.id)
     }
 
     /// For each image, the nodes that may hold its copies.
@@ -154,16 +154,6 @@ pub trait ServerHandle: Send + Sync + 'static {
     /// A Compose project without its variables. It is empty if `state` has no such project.
     fn project(&self, state: &State, key: &JobKey) -> Deployed {
         Deployed { key: key.clone(), jobs: Vec::new(), releases: Vec::new(), variables: BTreeMap::new() }
-    }
-
-    /// Whether all servers know this format level.
-    fn can_use_level(&self, level: u32) -> BoxFuture<'_, bool> {
-        async { false }.boxed()
-    }
-
-    /// Whether all servers can store releases.
-    fn can_release(&self) -> BoxFuture<'_, bool> {
-        async { false }.boxed()
     }
 
     /// Writes a plan with one command. Returns an entry for each written job.

@@ -26,9 +26,11 @@ const MAX_TEXT: usize = 400;
 pub async fn target(call: Call) -> HandlerResult {
     let state = call.api.server.store().load();
     let image = checked(&call, &state, &call.json::<ImagePushRequest>()?)?;
-    let receiver = call.api.server.image_receiver(&state, &image).await.ok_or_else(|| {
-        ApiError::bad_request("no node can hold the image: that needs a ready node that runs containers, with pannier 0.7 or later")
-    })?;
+    let receiver = call
+        .api
+        .server
+        .image_receiver(&state, &image)
+        .ok_or_else(|| ApiError::bad_request("no node can hold the image: that needs a ready node that runs containers"))?;
     let node_name = call.api.server.image_holders(&state).name(receiver);
     call.plain(&ImageCopy { node_id: receiver.to_string(), node_name, ..ImageCopy::default() })
 }
@@ -36,7 +38,7 @@ pub async fn target(call: Call) -> HandlerResult {
 pub async fn record(call: Call) -> HandlerResult {
     let (state, request) = (call.api.server.store().load(), call.json::<ImagePushRequest>()?);
     let mut image = checked(&call, &state, &request)?;
-    image.is_built = request.built && call.api.cluster.require_level(PushedImage::BUILT_SINCE).await.is_ok();
+    image.is_built = request.built;
     let node = request.node_id.parse::<NodeId>().ok().filter(|id| call.api.server.image_holders(&state).is_ready(*id));
     let node = node.ok_or_else(|| ApiError::bad_request("NodeID must be the id of the ready node that has received the image"))?;
     call.api.server.submit(Command::WriteObjects { writes: writes(&state, image, node) }).await?;

@@ -17,7 +17,7 @@ routes! {
     Get "/v1/images/neighbours/{repository}" ImageCopy(Image) Server [node_id stale] -> Vec<String> = read::neighbours => "List the nodes of a site with which a node shares the parts of an image";
     Get "/v1/images/namespace/{namespace}" ImageCopy(PartOfNamespace) Server [stale] -> ImageNamespace = read::namespace => "Tell when a namespace was created, for a node that has images of it";
     Get "/v1/client/images/contact/{repository}" ImageCopy(Image) Node [node_id member] -> ImageContact = images::contact => "Let another node of the site read the parts of an image directly";
-    Get "/v1/client/images/blob/{repository}" ImageCopy(Image) Node [node_id digest] -> Binary = images::blob => "Read a whole part of an image, for a backup or a node before 0.18";
+    Get "/v1/client/images/blob/{repository}" ImageCopy(Image) Node [node_id digest] -> Binary = images::blob => "Read a whole part of an image, for a backup";
     Get "/v1/client/images/piece/{repository}" ImageCopy(Image) Node [node_id transfer] -> Binary = transfers::piece => "Read a piece of a part of an image or of its delta, for another node";
     Get "/v1/images/delta/{repository}" ImageCopy(Image) Server [namespace layers transfer stale] -> Binary = transfers::delta => "Read a piece of the delta between two layers of a registry, for a node";
 }

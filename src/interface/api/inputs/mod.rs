@@ -22,13 +22,6 @@ use pannier_wire::types::run::StoredInput;
 
 async fn upload(call: Call) -> HandlerResult {
     let namespace = call.one_namespace()?;
-    // Input files have the same format level as releases.
-    if !call.api.server.can_release().await {
-        return Err(ApiError::new(
-            StatusCode::NOT_IMPLEMENTED,
-            "input files need pannier 0.17 on all servers; until then, use an artifact",
-        ));
-    }
     check_announced_size(&call.headers)?;
     let body = std::mem::take(&mut *lock(&call.stream));
     let (content, received) = counted(body);

@@ -9,7 +9,7 @@ use crate::ApiError;
 use crate::call::{Call, ENVELOPE, HandlerResult, undecodable};
 use crate::handles::{DispatchInput, DispatchJob, Dispatched, ForcePeriodicJob, ServerError};
 use crate::runs::entries::{read_strictly, take_list};
-use crate::runs::parameters::{dispatch_of, optional_text, require_level};
+use crate::runs::parameters::{dispatch_of, optional_text};
 use crate::runs::{batches, rules};
 use pannier_config::reading;
 use pannier_model::batch::BatchLimits;
@@ -38,7 +38,6 @@ pub async fn dispatch(call: Call) -> HandlerResult {
     let run = checked(&key, &request, run)?;
     // This only adds warnings for the remaining fields, which may be those of a newer Nomad.
     call.json_or_default::<JobDispatchRequest>()?;
-    require_level(&call, std::slice::from_ref(&run)).await?;
     let input = dispatch_of(&call.api.server.store().load(), &key.namespace, run)?;
     accept(&call, DispatchInput { id_prefix: request.id_prefix_template, ..input }).await
 }
@@ -70,7 +69,6 @@ pub async fn dispatch_batch(call: Call) -> HandlerResult {
             }
         }
     }
-    require_level(&call, &runs).await?;
     let state = call.api.server.store().load();
     let mut dispatches = Vec::new();
     for (run, id_prefix) in runs.into_iter().zip(prefixes) {

@@ -9,7 +9,7 @@ use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::ServerError;
 use pannier_auth::{Capability, Resource};
-use pannier_model::restart::{BatchSize, KILL_TIMEOUT_SINCE, NODES_SINCE, Phase, Restart, RestartOptions, SINCE, Wait};
+use pannier_model::restart::{BatchSize, Phase, Restart, RestartOptions, Wait};
 use pannier_model::{NodeId, Text};
 use pannier_state::Table;
 use pannier_state::restart_requests::{RestartAction, RestartJob};
@@ -26,28 +26,7 @@ pub async fn read(call: Call) -> HandlerResult {
 
 pub async fn start(call: Call) -> HandlerResult {
     let options = options_of(call.json_or_default()?)?;
-    if let Err(error) = call.api.cluster.require_level(SINCE).await {
-        let message = format!("the servers cannot store a restart yet: {error}. `pannier job restart` works without that");
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message));
-    }
-    if options.kill_timeout.is_some() && !can_replace_kill_timeout(&call).await? {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "Timeout needs pannier 0.18 on the servers and on the job's nodes"));
-    }
-    if !options.nodes.is_empty() && call.api.cluster.require_level(NODES_SINCE).await.is_err() {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "Nodes needs pannier 0.18 on the servers"));
-    }
     submit(&call, RestartAction::Start(options)).await
-}
-
-async fn can_replace_kill_timeout(call: &Call) -> Result<bool, ApiError> {
-    if call.api.cluster.require_level(KILL_TIMEOUT_SINCE).await.is_err() {
-        return Ok(false);
-    }
-    let key = call.job_key()?;
-    let state = call.api.server.store().load();
-    let instances = state.allocations_of_job(&key).filter(|allocation| !allocation.is_terminal());
-    let mut nodes = instances.filter_map(|allocation| state.node(allocation.node_id));
-    Ok(!nodes.any(|node| node.is_older_than("0.18.0")))
 }
 
 pub async fn proceed(call: Call) -> HandlerResult {
@@ -68,7 +47,6 @@ async fn submit(call: &Call, action: RestartAction) -> HandlerResult {
     let key = call.job_key()?;
     match call.api.server.submit(RestartJob { key, action }).await {
         Ok(restart) => call.written(call.api.server.store().load().table_index(Table::Restarts), &to_wire(&restart)),
-        // A leader before 0.17 responds with 400 to every request on these paths. Clients must be able to tell that from a refusal.
         Err(error @ ServerError::Invalid(_)) => Err(ApiError::new(StatusCode::CONFLICT, error.to_string())),
         Err(error) => Err(error.into()),
     }

@@ -57,9 +57,7 @@ pub async fn revert(call: Call) -> HandlerResult {
             request.job_version
         )));
     }
-    if let Some(job) = versions.first().filter(|job| job.project() == Some(call.parameter()))
-        && call.api.server.can_release().await
-    {
+    if let Some(job) = versions.first().filter(|job| job.project() == Some(call.parameter())) {
         crate::projects::require_for_revert(&call, &call.api.server.store().load(), &job.key, job.version)?;
     }
     let restored: Vec<&Job> = versions.iter().map(|job| &**job).collect();

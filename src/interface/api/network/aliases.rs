@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::jobs::ENABLE;
 use pannier_auth::{Capability, Principal, Resource, authorize};
-use pannier_model::cluster_network::aliases::RELEASE;
 use pannier_model::{AllocClientStatus, Allocation, Job, JobKey, JobType, NodeId, TaskGroup};
 use pannier_state::State;
 
@@ -34,10 +33,6 @@ pub(super) fn check(state: &State, job: &Job, is_on: bool) -> Result<(), String>
     let subject = "services on several nodes (`spread`, `any_node`) need";
     if !is_on {
         return Err(format!("{subject} the cluster network: {ENABLE}"));
-    }
-    let mut nodes = state.allocations_of_job(&job.key).filter(|row| !row.is_terminal()).filter_map(|row| state.node(row.node_id));
-    if let Some(node) = nodes.find(|node| node.is_older_than(RELEASE)) {
-        return Err(format!("{subject} pannier {RELEASE} on the node {}: run `pannier operator upgrade`", node.name));
     }
     match current.and_then(|current| instance_on_bridge(state, current)) {
         Some(row) => Err(format!(

@@ -46,7 +46,12 @@ pub(super) fn check(state: &State, job: &Job, is_on: bool) -> Result<(), Unenfor
             for node in state.nodes() {
                 let Some(reason) = node.why_unfiltered(port) else { continue };
                 if !suitable_nodes(job, group, &mut std::iter::once(&**node)).is_empty() {
-                    return Err(Unenforceable::OpenPort { group: group.name.clone(), port: port.label.clone(), node: node.name.clone(), reason: reason.to_owned() });
+                    return Err(Unenforceable::OpenPort {
+                        group: group.name.clone(),
+                        port: port.label.clone(),
+                        node: node.name.clone(),
+                        reason: reason.to_owned(),
+                    });
                 }
             }
         }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::StatusCode;
-
 use super::{NOT_FOUND, changed, drain_of};
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
@@ -38,20 +36,12 @@ pub async fn start(call: Call) -> HandlerResult {
             }
             Err(ApiError::bad_request(format!("the cluster cannot do without this node:\n{}", visible.obstacles.join("\n"))))
         }
-        MaintenanceStart::Unsupported => Err(ApiError::new(
-            StatusCode::NOT_IMPLEMENTED,
-            "not all servers can carry out a maintenance yet; upgrade them, or use `pannier node maintenance`",
-        )),
     }
 }
 
 pub async fn drain_with_volumes(call: Call) -> HandlerResult {
     let node = existing_node(&call)?;
     let body: NodeDrainRequest = call.json_or_default()?;
-    if let Err(error) = call.api.cluster.require_level(model::DRAIN_SINCE).await {
-        let message = format!("the servers cannot store this drain yet: {error}. `pannier node drain -move-volumes` works without that");
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message));
-    }
     let meta = body.meta.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
     let drain = drain_of(&body.drain_spec.unwrap_or_default(), meta);
     let change = call.api.server.submit(DrainWithVolumes { node, drain, permissions: permissions(&call) }).await?;

@@ -121,7 +121,7 @@ async fn store_program(call: &Call, content: &mut ProgramContent) -> Result<(), 
     require_this_agent(call)?;
     call.api.server.read_barrier(false).await?;
     let checksum = call.query.get("sha256").unwrap_or_default();
-    let is_meant = call.api.server.store().load().objects::<AgentUpgrade>().any(|row| &*row.checksum == checksum && row.needs_program());
+    let is_meant = call.api.server.store().load().objects::<AgentUpgrade>().any(|row| &*row.checksum == checksum && row.keeps_program());
     let Some(programs) = call.api.agent.kept_programs().filter(|_| is_meant) else {
         return Err(ApiError::bad_request("no upgrade needs a program with this sha256: start the upgrade first"));
     };

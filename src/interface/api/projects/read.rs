@@ -40,9 +40,8 @@ pub async fn status(call: Call) -> HandlerResult {
 pub async fn defaults(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     call.api.server.read_barrier(false).await?;
-    let can_release = call.api.server.can_release().await;
-    let implied = call.api.server.store().load().project_defaults(&key, can_release);
-    call.plain(&ProjectDefaults { defaults: implied.defaults.name().to_owned(), awaits_upgrade: implied.awaits_upgrade })
+    let implied = call.api.server.store().load().project_defaults(&key);
+    call.plain(&ProjectDefaults { defaults: implied.name().to_owned(), awaits_upgrade: false })
 }
 
 pub async fn releases(call: Call) -> HandlerResult {

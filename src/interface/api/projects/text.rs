@@ -73,8 +73,7 @@ fn target(call: &Call, state: &State, key: &JobKey) -> Result<Target, ApiError> 
     if let Some(row) = state.variable(&key.namespace, &Target::home_path(&key.id)) {
         target.note_home(call.api.server.variable_items(state, row)?);
     }
-    // Servers that cannot release deploy no text.
-    target.note_defaults(state.project_defaults(key, true));
+    target.defaults = Some(state.project_defaults(key));
     let path = values_path(&key.id);
     if let Some(row) = state.variable(&key.namespace, &path) {
         // Without the stored values, the defaults of the file would replace them.

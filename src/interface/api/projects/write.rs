@@ -32,8 +32,6 @@ const SITES_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause between the attempts of a request that waits for its turn.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
-const NEEDS_UPGRADE: &str = "releases need pannier 0.17 on all servers; until then, deploy with `pannier compose up`";
-
 /// What a request has done.
 #[derive(Default)]
 struct Submitted {
@@ -145,15 +143,11 @@ async fn write(call: &Arc<Call>, key: &JobKey) -> Result<Submitted, ApiError> {
 
 /// Also tells whether the request is a dry run. Other threads than those of heartbeats do the work.
 async fn plan_request(call: Arc<Call>) -> Result<(Planned, bool), ApiError> {
-    let can_release = call.api.server.can_release().await;
     let turn = PLANNING.acquire().await;
     let planning = blocking::run(move || -> Result<(Planned, bool), ApiError> {
         let _turn = turn;
         let request = request::read(&call)?;
         let is_dry_run = request.dry_run;
-        if !is_dry_run && !can_release {
-            return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, NEEDS_UPGRADE));
-        }
         let state = call.api.server.store().load();
         Ok((super::plan(&call, &state, &call.job_key()?, request)?, is_dry_run))
     });

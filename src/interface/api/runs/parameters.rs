@@ -2,13 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::StatusCode;
-
 use crate::ApiError;
-use crate::call::Call;
 use crate::handles::DispatchInput;
 use pannier_model::Text;
-use pannier_model::batch::ADMISSION_SINCE;
 use pannier_model::run::{InputFile, RunSpec};
 use pannier_model::run_text::Literal;
 use pannier_state::State;
@@ -65,16 +61,6 @@ pub(crate) fn dispatch_of(state: &State, namespace: &str, request: RunRequest) -
         payload: request.payload,
         ..DispatchInput::default()
     })
-}
-
-/// Refuses the requests if one has an input that not all servers can store.
-pub(crate) async fn require_level(call: &Call, requests: &[RunRequest]) -> Result<(), ApiError> {
-    let needs_level = requests.iter().any(|request| !request.stdin.is_empty() || !request.input_directories.is_empty());
-    if needs_level && !call.api.server.can_use_level(ADMISSION_SINCE).await {
-        let problem = "Stdin and InputDirectories need pannier 0.18 on all servers; until then, use Inputs";
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, problem));
-    }
-    Ok(())
 }
 
 pub(crate) fn optional_text(text: &str) -> Option<Text> {

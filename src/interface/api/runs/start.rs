@@ -30,11 +30,6 @@ struct Started {
 
 pub async fn start(call: Call) -> HandlerResult {
     let request = read_request(&call)?;
-    // Runs have the same format level as releases.
-    if !call.api.server.can_release().await {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "runs need pannier 0.17 on all servers; until then, register a batch job"));
-    }
-    parameters::require_level(&call, std::slice::from_ref(&request)).await?;
     let Started { key, warnings } =
         if request.job.is_empty() { register(&call, &request).await? } else { dispatch(&call, request).await? };
 

@@ -96,11 +96,6 @@ pub fn wanted(call: &Call, state: &State, given: &HostVolume, origin: Origin) ->
     if !given.node_pool.is_empty() && state.node(stored.node).is_some_and(|node| *node.pool != *given.node_pool) {
         return Err(ApiError::bad_request("the volume is in another node pool: use `pannier volume move` to change that"));
     }
-    let is_old = state.node(stored.node).is_some_and(|node| node.is_older_than("0.14.0"));
-    if is_old && stored.path().is_some() && *stored.plugin == *pannier_model::volume::MKDIR_PLUGIN && volume.parameters != stored.parameters
-    {
-        return Err(ApiError::bad_request("the volume's node cannot change its parameters yet: run `pannier operator upgrade`"));
-    }
     specification::changed_volume(stored, volume, node, call.api.server.volume_usage(stored.id)).map_err(ApiError::bad_request)
 }
 

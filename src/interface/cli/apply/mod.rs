@@ -6,7 +6,7 @@ mod report;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 
 use self::report::Report;
@@ -133,7 +133,7 @@ impl ApplyArgs {
                 Err(_) if directory.has_errors() => {}
                 Err(error) if error.is_denied() && self.dry_run => {
                     output::note(&format!("warning: without `read-job` for {project:?}, the plan assumes `defaults: legacy`"));
-                    options.note_defaults(project, pannier_compose::Defaults::Legacy.into());
+                    options.note_defaults(project, pannier_compose::Defaults::Legacy);
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -147,7 +147,6 @@ impl ApplyArgs {
             Ok(plan) => plan,
             // The errors of the files need no agent.
             Err(_) if directory.has_errors() => Plan { problems: directory.problems.clone(), ..Plan::default() },
-            Err(Failure { status: Some(404), .. }) => bail!("the servers run an earlier pannier, which has no `apply`: upgrade them"),
             Err(failure) => return Err(failure.into()),
         };
         if !self.start_empty {
@@ -170,7 +169,6 @@ impl ApplyArgs {
         if self.dry_run {
             return Ok(if plan.changes().next().is_some() || report.prunes() > 0 { Exit::Changes } else { Exit::Ok });
         }
-        Box::pin(projects::note_left_schedules(&session.client, &directory, &plan.steps)).await;
         if self.waits() { self.follow(&session, &progress.rollouts).await } else { Ok(Exit::Ok) }
     }
 
@@ -262,7 +260,7 @@ impl ApplyArgs {
         let project = release.project.name.as_str();
         let commit = crate::compose::commit(&std::path::absolute(&self.directory)?);
         let request = projects::request(release, self.start_empty, commit)?;
-        let response = Box::pin(projects::submit(&session_for(session, first), project, request, self.waits())).await?;
+        let response = Box::pin(projects::submit(&session_for(session, first), project, request)).await?;
         for step in changed(steps) {
             let job = response.jobs.iter().find(|job| job.id == step.name).cloned().unwrap_or_default();
             progress.written.push(Written { evaluation: job.eval_id, job_modify_index: job.job_modify_index });

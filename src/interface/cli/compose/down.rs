@@ -141,7 +141,7 @@ impl DownArgs {
         let has_others = chosen.is_empty() && groups.any(|group| group["RunOnce"] != true && !self.is_chosen(name_of(group), file));
         let purges = self.volumes && !has_others;
         let has_schedules = project.job(&name).is_some() && project.jobs.iter().any(|job| job.periodic.is_some());
-        let keeps_schedules = has_schedules && !purges && has_releases(&client, &name).await?;
+        let keeps_schedules = has_schedules && !purges && client.project(&name).await?.latest_release.is_some();
         remove_one_offs(&client, &name, keeps_schedules).await?;
         project.jobs.retain(|job| job.periodic.is_none());
         Box::pin(stop(&client, &project, self.timeout)).await?;
@@ -291,13 +291,6 @@ fn print(text: &str) -> anyhow::Result<()> {
         crate::output::print(text)?;
     }
     Ok(())
-}
-
-async fn has_releases(client: &Client, project: &str) -> Result<bool, ClientError> {
-    match client.project(project).await {
-        Err(error) if error.lacks_releases() => Ok(false),
-        status => Ok(status?.latest_release.is_some()),
-    }
 }
 
 /// The jobs of `compose run`, and the schedules.

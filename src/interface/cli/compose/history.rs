@@ -17,8 +17,6 @@ use pannier_client::{Client, ClientError};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::project::{ProjectRelease, ProjectStatus, ReleaseRequest, RollbackRequest};
 
-pub const NO_RELEASES: &str = "releases need version 0.17 on all servers; until then, use `pannier job history` and `pannier job revert`";
-
 /// The list counts the changed services of a release if it has more than this.
 const MAX_NAMED_CHANGES: usize = 4;
 
@@ -79,7 +77,7 @@ impl HistoryArgs {
         let Session { client, style } = self.connection.open()?;
         let Some(project) = status(&client, &name).await? else {
             DeployedProject::require(&client, &name, &[]).await?;
-            bail!(NO_RELEASES);
+            bail!(ClientError::OutdatedServers);
         };
         if let Some(number) = self.number {
             let release = client.release(&name, number).await.map_err(|error| match error.is_not_found() {
@@ -125,10 +123,10 @@ pub async fn roll_back(session: &Session, name: &str, request: ReleaseRequest, w
     Ok(Exit::Ok)
 }
 
-/// `None` if there is no such project, or the servers know no releases.
+/// `None` if there is no such project.
 pub async fn status(client: &Client, name: &str) -> Result<Option<ProjectStatus>, ClientError> {
     match client.project(name).await {
-        Err(error) if error.is_not_found() || error.lacks_releases() => Ok(None),
+        Err(error) if error.is_not_found() => Ok(None),
         other => other.map(Some),
     }
 }

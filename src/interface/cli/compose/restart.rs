@@ -11,8 +11,8 @@ use super::deployed::{DeployedProject, container_name, is_running, items, name_o
 use super::service_state::{is_paused, is_stopped, is_unreachable};
 use super::{containers, schedules};
 use crate::exit::{Exit, Outcome};
-use crate::jobs::restart::fallback::{is_serving_replica, until_healthy};
 use crate::jobs::restart::monitor::{Ending, InterruptNote, Monitor};
+use crate::jobs::restart::only_instances::{is_serving_replica, until_healthy};
 use crate::local_view::Scope;
 use crate::output::{note, print};
 use crate::sites::choice::{Chosen, Place};
@@ -117,7 +117,7 @@ fn dependents(file: &Project, project: &DeployedProject, services: &[String]) ->
 
 /// Restarts `rows`, each after the services that it depends on. `existing` also has the replicas that do not run or are not chosen.
 ///
-/// The leader restarts every running container that has replicas. The command does that only without the servers, or with old ones.
+/// The leader restarts every running container that has replicas. The command does that only without the servers.
 async fn in_order(
     client: &Client,
     project: &DeployedProject,
@@ -193,16 +193,16 @@ async fn restart_services(client: &Client, services: &[String], rows: &[Allocati
     }
     let request = JobRestartRequest { groups: services.to_vec(), in_order: true, timeout, ..JobRestartRequest::default() };
     let restart = match client.restart_job(&first.job_id, &request).await {
-        Ok(Some(restart)) => restart,
+        Ok(restart) => restart,
         // Single containers can also restart beside another restart of the job.
-        Ok(None) | Err(ClientError::Status { code: 409, .. }) => return Ok(false),
+        Err(ClientError::Status { code: 409, .. }) => return Ok(false),
         Err(error) => return Err(error.into()),
     };
     follow(client, restart, services, "").await?;
     Ok(true)
 }
 
-/// Has the leader restart the running containers of a service. Returns `false` if an agent is too old for that.
+/// Has the leader restart the running containers of a service. Returns `false` if there are none.
 async fn restart_replicas(
     client: &Client,
     running: &[&AllocationListStub],
@@ -218,7 +218,7 @@ async fn restart_replicas(
         // A restart in order leaves out the sites that are offline, instead of waiting for them.
         request.in_order = existing.iter().any(|other| chosen.is_replica(first, other) && is_unreachable(other));
     }
-    let Some(restart) = client.restart_job(&first.job_id, &request).await? else { return Ok(false) };
+    let restart = client.restart_job(&first.job_id, &request).await?;
     follow(client, restart, &request.groups, &chosen.describe()).await?;
     Ok(true)
 }

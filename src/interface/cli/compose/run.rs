@@ -303,10 +303,6 @@ impl RunArgs {
         let models = deployed.models()?;
         let target = target::discover(client, deployed, &models).await?;
         let options = self.project.options(std::slice::from_ref(&self.service))?;
-        anyhow::ensure!(
-            !target.is_earlier_cluster,
-            "`run` needs pannier 0.12 on all nodes; `pannier compose exec` uses a running container"
-        );
         let mut options = Options { target, one_off: Some(one_off), ..options };
         let only_service =
             prepare::Request { services: vec![self.service.clone()], skips_dependencies: true, ..prepare::Request::default() };

@@ -6,17 +6,12 @@ use super::deployed::DeployedProject;
 use crate::resolve;
 use pannier_client::{Client, ClientError, VolumeQuery};
 use pannier_compose::{Nodes, Project, ProjectVariables, Target};
-use pannier_model::project::ImpliedDefaults;
-use pannier_model::version::{Dialect, VersionRequirements};
+use pannier_model::project::Defaults;
 use pannier_model::{Job, TaskGroup, operator_paths};
 use pannier_util::file_system;
 use pannier_wire::types::job::{JobPlanRequest, JobRegisterRequest};
 use pannier_wire::types::node::NodeListStub;
-use pannier_wire::types::status::NodeStatus;
 use pannier_wire::types::variable::Variable;
-
-/// The releases that lack the settings of containers which projects need now.
-const EARLIER_RELEASES: &str = "< 0.12.0";
 
 /// A token for one project may lack the right to see more.
 pub fn unless_denied<T: Default>(result: Result<T, ClientError>) -> Result<T, ClientError> {
@@ -50,7 +45,7 @@ async fn recorded_in(client: &Client, deployed: &DeployedProject, models: &[Job]
         target.note_job(job);
     }
     if target.defaults.is_none() {
-        target.note_defaults(Box::pin(implied_defaults(client, &deployed.name)).await?);
+        target.defaults = Some(Box::pin(implied_defaults(client, &deployed.name)).await?);
     }
     // A service of an earlier release may run without the volume that its bind once had.
     if target.earlier_services.is_empty() {
@@ -74,13 +69,6 @@ async fn recorded_in(client: &Client, deployed: &DeployedProject, models: &[Job]
         // The settings of the nodes now decide for all tokens.
         target.privileged_services.clear();
     }
-    let earlier = VersionRequirements::parse(EARLIER_RELEASES, Dialect::Lenient);
-    let is_earlier = |node: &NodeListStub| {
-        earlier.as_ref().is_some_and(|earlier| node.pannier_version.is_empty() || earlier.are_met_by(&node.pannier_version))
-    };
-    // A project that has the new form keeps it, and runs on the new nodes.
-    let is_new = target.earlier_services.len() < deployed.groups().count();
-    target.is_earlier_cluster = !is_new && nodes.iter().any(|node| node.status == NodeStatus::Ready && is_earlier(node));
     Ok((target, nodes))
 }
 
@@ -106,7 +94,7 @@ pub async fn discover(client: &Client, deployed: &DeployedProject, models: &[Job
     let are_all = !nodes.is_empty() && nodes.iter().all(allows_paths);
     let nodes = Nodes { only: only.filter(|node| allows_paths(node)).map(|node| node.name.clone()), own, are_all };
     let must_choose_node = only.is_none() && target.node.is_none();
-    Ok(Target { nodes: Some(nodes), operator_node, must_choose_node, may_add_routes: true, can_push: !target.is_earlier_cluster, ..target })
+    Ok(Target { nodes: Some(nodes), operator_node, must_choose_node, may_add_routes: true, can_push: true, ..target })
 }
 
 /// The name of a node that sees the same files as this process.
@@ -138,14 +126,10 @@ async fn is_refused(client: &Client, requests: &[(Job, JobRegisterRequest)], nee
 }
 
 /// The defaults of a project without a job. The servers decide, because the token may not see its volumes or the nodes.
-pub async fn implied_defaults(client: &Client, project: &str) -> Result<ImpliedDefaults, ClientError> {
-    let answer = match client.project_defaults(project).await {
-        Err(error) if error.lacks_releases() => return Ok(ImpliedDefaults::IN_OLDER_CLUSTER),
-        other => other?,
-    };
+pub async fn implied_defaults(client: &Client, project: &str) -> Result<Defaults, ClientError> {
+    let answer = client.project_defaults(project).await?;
     // In doubt, no port opens.
-    let defaults = pannier_compose::Defaults::from_name(&answer.defaults).unwrap_or(pannier_compose::Defaults::Legacy);
-    Ok(ImpliedDefaults { defaults, awaits_upgrade: answer.awaits_upgrade })
+    Ok(Defaults::from_name(&answer.defaults).unwrap_or(Defaults::Legacy))
 }
 
 /// Empty if there is no such variable, or if the token may not read it.

@@ -1,4 +1,4 @@
-//! Stores the secrets of services where no release does: for temporary jobs, and on servers without releases.
+//! Stores the secrets of services where no release does, such as for temporary jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,7 @@ use anyhow::{Context as _, bail};
 use serde_json::Value;
 
 use super::deployed::{items, name_of};
-use crate::output::note;
 use pannier_client::{Client, ClientError, VariableChanged};
-use pannier_model::Text;
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
 use pannier_wire::types::variable::Variable;
 
@@ -19,16 +17,13 @@ type Items = BTreeMap<String, String>;
 pub struct StoredVariables {
     /// Modify indexes by path.
     indexes: BTreeMap<String, u64>,
-    /// The former and the new content of the changed ones.
-    replaced: Vec<(String, Items, Items)>,
-    created: Vec<String>,
 }
 
 impl StoredVariables {
     /// Writes the variables that differ from the cluster's.
     ///
     /// # Errors
-    /// When one cannot be read or written. [`Self::undo`] then restores the others.
+    /// When one cannot be read or written.
     pub async fn store(&mut self, client: &Client, variables: &[pannier_compose::Variable]) -> anyhow::Result<()> {
         for pannier_compose::Variable { path, items } in variables {
             let former = match client.variable(path).await {
@@ -42,10 +37,6 @@ impl StoredVariables {
                 continue;
             }
             self.write(client, path, items.clone(), index).await?;
-            match former {
-                Some(former) => self.replaced.push((path.clone(), former, items.clone())),
-                None => self.created.push(path.clone()),
-            }
         }
         Ok(())
     }
@@ -61,37 +52,6 @@ impl StoredVariables {
             self.indexes.insert(path.clone(), index);
         }
         Ok(())
-    }
-
-    /// Restores the items that still are as [`Self::store`] has left them. Returns false if there are none, as after a revert.
-    /// The variables of the `spared` services are left for a later call.
-    pub async fn undo(&mut self, client: &Client, spared: &BTreeSet<Text>) -> anyhow::Result<bool> {
-        let is_due = |path: &str| path.rsplit('/').next().is_none_or(|service| !spared.contains(service));
-        let replaced: Vec<_> = self.replaced.extract_if(.., |(path, ..)| is_due(path)).collect();
-        let created: Vec<_> = self.created.extract_if(.., |path| is_due(path)).collect();
-        let mut has_written = false;
-        for (path, former, written) in replaced {
-            let stored = client.variable(&path).await.with_context(|| format!("cannot read the variable {path}"))?;
-            let present = stored.items.unwrap_or_default();
-            let is_own = |name: &String| present.get(name) == written.get(name);
-            let mut items = present.clone();
-            items.retain(|name, _| !is_own(name));
-            items.extend(former.into_iter().filter(|(name, _)| is_own(name)));
-            if items == present {
-                self.indexes.insert(path, stored.modify_index);
-            } else {
-                self.write(client, &path, items, stored.modify_index).await?;
-                has_written = true;
-            }
-        }
-        for path in created {
-            match client.delete_variable(&path, self.indexes.remove(&path)).await {
-                // The former version does not read it, so the rollback goes on.
-                Err(error) if error.is_denied() => note(&format!("The new variable {path} stays, because this token may not delete it.")),
-                other => drop(other?),
-            }
-        }
-        Ok(has_written)
     }
 
     async fn write(&mut self, client: &Client, path: &str, items: Items, check_index: u64) -> anyhow::Result<()> {

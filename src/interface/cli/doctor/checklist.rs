@@ -110,8 +110,6 @@ pub fn check(responses: &Responses, now: Timestamp) -> Vec<Finding> {
     ];
     let of_names = match crossings {
         Ok(crossings) => crossings.iter().map(foreign_name).collect(),
-        // Names have no owners on the servers of an earlier release.
-        Err(ClientError::Status { code: 404 | 501, .. }) => Vec::new(),
         Err(error) => vec![unread(error)],
     };
     let names = of_names.into_iter().map(|judgement| ("foreign name", judgement));
@@ -393,8 +391,6 @@ mod tests {
              `pannier docs security`"
         );
         assert!(after(|all| all.crossings = Err(denied())).starts_with("unknown  foreign name"));
-        let old_server = ClientError::Status { code: 501, message: String::new() };
-        assert_eq!(after(|all| all.crossings = Err(old_server)), "");
     }
 
     #[test]

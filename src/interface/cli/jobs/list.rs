@@ -206,6 +206,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         OpenToLocalUsers,
         StartsFailing,
         SiteWaiting,
+        NodeOutdated,
         DeploymentFailed,
         RolledBack,
     ]

@@ -1,7 +1,7 @@
 //! `job restart`: asks the leader to restart a job's allocations, and prints the progress.
 
-pub mod fallback;
 pub mod monitor;
+pub mod only_instances;
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -127,9 +127,7 @@ impl RestartArgs {
             };
             request.nodes = nodes;
         }
-        let Some(restart) = self.submit(&session.client, &id, &request).await? else {
-            return Box::pin(self.restart_each(&session, &id)).await;
-        };
+        let restart = self.submit(&session.client, &id, &request).await?;
         let mut monitor = Monitor::new(&session.client, restart);
         if self.cancel || self.detach {
             return self.report(&monitor, Exit::Ok).await;
@@ -184,26 +182,22 @@ impl RestartArgs {
         }
     }
 
-    /// Returns the restart that the command is about. `None` if the servers cannot store a new one.
-    async fn submit(&self, client: &Client, id: &str, request: &JobRestartRequest) -> anyhow::Result<Option<JobRestart>> {
+    /// Returns the restart that the command is about.
+    async fn submit(&self, client: &Client, id: &str, request: &JobRestartRequest) -> anyhow::Result<JobRestart> {
         if !(self.cancel || self.proceed || self.monitor) {
             return Ok(client.restart_job(id, request).await?);
         }
-        let restarts = match client.job_restarts(id).await {
-            // Servers before 0.17 do not have the route.
-            Err(error) if error.is_not_found() => Vec::new(),
-            response => response?,
-        };
+        let restarts = client.job_restarts(id).await?;
         let Some(latest) = restarts.into_iter().min_by_key(|restart| !restart.is_running()) else {
             bail!("the servers know no recent restart of job {id:?}; without this flag, the command starts one");
         };
-        Ok(Some(if self.cancel {
+        Ok(if self.cancel {
             client.cancel_restart(id).await?
         } else if self.proceed {
             client.continue_restart(id).await?
         } else {
             latest
-        }))
+        })
     }
 
     async fn follow(&self, client: &Client, monitor: &mut Monitor<'_>) -> Outcome {

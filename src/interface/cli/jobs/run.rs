@@ -185,13 +185,11 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
     if !session.client.evaluation_allocations(evaluation).await?.is_empty() {
         return Ok(());
     }
-    // An older agent does not report a condition.
     let summary = session.client.job_summary(id).await?;
     let condition = summary.condition.unwrap_or_default();
-    // Servers before 0.17 do not repeat a failed deployment.
     if let Some(failure) = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Deployment) {
         let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop {id}"));
-        let advice = format!("Correct the cause and submit the job again. Servers before 0.17 first need a change of the job, or `{back}`");
+        let advice = format!("Correct the cause and submit the job again, or run `{back}`");
         return Ok(print(&format!("Job {id:?} is unchanged, and {}\n{advice}", failure.message))?);
     }
     let text = match condition.status {

@@ -8,7 +8,7 @@ use anyhow::{bail, ensure};
 use crate::connection::Session;
 use crate::output::print;
 use crate::style::printable;
-use crate::volumes::{follow_departure, move_all};
+use crate::volumes::follow_departure;
 use crate::wait::retry::retry;
 use pannier_client::Client;
 use pannier_wire::types::allocation::Allocation;
@@ -26,13 +26,7 @@ pub async fn start(session: &Session, request: &NodeDrainRequest) -> anyhow::Res
     let id = &request.node_id;
     let earlier = client.node(id).await?.last_drain;
     let mut remaining = allocations(client, id).await;
-    if client.drain_node_with_volumes(id, request).await?.is_none() {
-        // Servers before 0.18 leave the steps to this command.
-        move_all(session, id).await?;
-        remaining = allocations(client, id).await;
-        client.drain_node(id, request).await?;
-        return Ok(remaining);
-    }
+    client.drain_node_with_volumes(id, request).await?;
     let mut shown = 0;
     loop {
         let report = retry(|| client.node_maintenance(id)).await?;

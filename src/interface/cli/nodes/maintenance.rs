@@ -13,14 +13,13 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::{note, print, print_json, show};
 use crate::style::printable;
-use crate::volumes::{follow_departure, move_away};
+use crate::volumes::follow_departure;
 use crate::wait::retry::retry;
 use crate::wait::servers::hand_over;
 use pannier_client::{Client, ClientError};
-use pannier_model::node::MAINTENANCE;
 use pannier_util::go_duration;
 use pannier_wire::types::maintenance::{MaintenancePhase, NodeMaintenance, VolumeDeparture};
-use pannier_wire::types::node::{DrainSpec, Node, NodeDrainRequest};
+use pannier_wire::types::node::{Node, NodeDrainRequest};
 use pannier_wire::types::status::{Eligibility, NodeStatus};
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -57,15 +56,6 @@ pub struct MaintenanceArgs {
     connection: Connection,
 }
 
-/// Who takes the steps of a maintenance.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Driver {
-    /// The first `shown` departures need not be printed.
-    Servers { shown: usize },
-    /// Servers below format level 17 only report what is left to do.
-    Command,
-}
-
 impl MaintenanceArgs {
     pub async fn run(self) -> Outcome {
         let (limit, session) = (go_duration::parse(&self.timeout)?, self.connection.open()?);
@@ -81,8 +71,8 @@ impl MaintenanceArgs {
             show(self.json, &report, || format!("The cluster can do without node {:?}. Nothing was changed", node.name))?;
             return Ok(Exit::Ok);
         }
-        let driver = self.start(client, &node, report).await?;
-        let mut report = self.wait_until_ready(client, &node, driver, limit).await?;
+        let shown = self.start(client, &node).await?;
+        let mut report = self.wait_until_ready(client, &node, shown, limit).await?;
         // If the servers have not handed over the leadership, this attempt also gives the reason.
         if report.leader {
             match hand_over(client, None).await {
@@ -95,35 +85,18 @@ impl MaintenanceArgs {
         Ok(Exit::Ok)
     }
 
-    async fn start(&self, client: &Client, node: &Node, checked: NodeMaintenance) -> anyhow::Result<Driver> {
+    /// Returns how many departures of volumes need not be printed.
+    async fn start(&self, client: &Client, node: &Node) -> anyhow::Result<usize> {
         let response = client.start_node_maintenance(&node.id).await;
         if matches!(response, Err(ClientError::Status { code: 400, .. })) {
             // An obstacle has appeared since the check, and is printed like any other.
             self.check(client, node).await?;
         }
-        let Some(report) = response? else {
-            self.move_and_drain(client, node, checked).await?;
-            return Ok(Driver::Command);
-        };
+        let report = response?;
         if !report.volumes.is_empty() {
             self.say("The maintenance begins when the volumes have moved. Ctrl-C stops monitoring, but the maintenance continues")?;
         }
-        Ok(Driver::Servers { shown: report.progress.map_or(0, |progress| progress.departures.len().saturating_sub(1)) })
-    }
-
-    /// Takes the first steps for [`Driver::Command`].
-    async fn move_and_drain(&self, client: &Client, node: &Node, mut report: NodeMaintenance) -> anyhow::Result<()> {
-        if !report.volumes.is_empty() {
-            self.say("The maintenance begins when the volumes have moved. After an interruption, repeat this command")?;
-        }
-        while let Some(volume) = report.volumes.first() {
-            move_away(&client.in_namespace(&volume.namespace), &volume.id, self.json).await.context("the drain has not started")?;
-            report = self.check(client, node).await?;
-        }
-        let meta = [(MAINTENANCE, "true"), ("message", "maintenance")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let drain = NodeDrainRequest { node_id: node.id.clone(), drain_spec: Some(DrainSpec::default()), meta, ..Default::default() };
-        client.drain_node(&node.id, &drain).await?;
-        Ok(())
+        Ok(report.progress.map_or(0, |progress| progress.departures.len().saturating_sub(1)))
     }
 
     /// Fails if there is an obstacle, unless a maintenance in progress is waiting for it to pass.
@@ -142,34 +115,26 @@ impl MaintenanceArgs {
         Ok(report)
     }
 
-    async fn wait_until_ready(&self, client: &Client, node: &Node, mut driver: Driver, limit: Duration) -> anyhow::Result<NodeMaintenance> {
+    async fn wait_until_ready(&self, client: &Client, node: &Node, mut shown: usize, limit: Duration) -> anyhow::Result<NodeMaintenance> {
         let mut began = Instant::now();
         let mut printed = Vec::new();
         loop {
             let report = retry(|| client.node_maintenance(&node.id)).await?;
-            if let Driver::Servers { shown } = &mut driver {
-                if let Some(departure) = report.progress.as_ref().and_then(|progress| progress.departures.get(*shown)) {
-                    Box::pin(self.follow(client, node, departure, limit)).await?;
-                    *shown += 1;
-                    // The time for copying does not count.
-                    began = Instant::now();
-                    continue;
-                }
-                if let Some(cause) = report.failure() {
-                    bail!("the maintenance of node {:?} has failed: {}", node.name, printable(cause));
-                }
+            if let Some(departure) = report.progress.as_ref().and_then(|progress| progress.departures.get(shown)) {
+                Box::pin(self.follow(client, node, departure, limit)).await?;
+                shown += 1;
+                // The time for copying does not count.
+                began = Instant::now();
+                continue;
+            }
+            if let Some(cause) = report.failure() {
+                bail!("the maintenance of node {:?} has failed: {}", node.name, printable(cause));
             }
             if report.ready {
                 return Ok(report);
             }
             if !report.is_active() && is_eligible(client, node).await? {
                 bail!("somebody has ended the maintenance of node {:?}", node.name);
-            }
-            // A job may have made a volume just before the drain.
-            if driver == Driver::Command
-                && let Some(volume) = report.volumes.first()
-            {
-                move_away(&client.in_namespace(&volume.namespace), &volume.id, self.json).await?;
             }
             self.show_wait(node, report, began.elapsed() >= limit, &mut printed)?;
             tokio::time::sleep(PAUSE).await;

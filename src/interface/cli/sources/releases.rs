@@ -40,7 +40,7 @@ pub async fn unfinished(client: &Client, source: &Source) -> Result<Vec<ProjectR
     let projects = match client.in_namespace(&source.settings.namespace).projects().await {
         Ok(projects) => projects,
         // A token that may sync need not read jobs.
-        Err(error) if error.lacks_releases() || error.is_denied() => return Ok(Vec::new()),
+        Err(error) if error.is_denied() => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
     let matters = |release: &ProjectRelease| {

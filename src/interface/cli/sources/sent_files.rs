@@ -45,7 +45,7 @@ async fn read(client: &Client, source: &Source) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let projects = match client.projects().await {
         // A token that may sync need not read jobs.
-        Err(error) if error.lacks_releases() || error.is_denied() => return Ok(report),
+        Err(error) if error.is_denied() => return Ok(report),
         other => other?,
     };
     for release in projects.into_iter().filter_map(|project| project.latest_release) {

@@ -208,7 +208,9 @@ async fn read_value(key: &str, file: &str) -> anyhow::Result<String> {
     let is_stdin = file == "-";
     let origin = if is_stdin { "standard input".to_owned() } else { format!("{file:?}") };
     let bytes = if is_stdin { stdin::read_to_end().await } else { std::fs::read(file) };
-    let value = bytes.and_then(|bytes| Ok(text_file::decode(&bytes)?)).with_context(|| format!("cannot read {key:?} from {origin}"))?;
+    let value = bytes
+        .and_then(|bytes| Ok(text_file::decode(&bytes)?.into_owned()))
+        .with_context(|| format!("cannot read {key:?} from {origin}"))?;
     if value.is_empty() {
         // The program before the pipe has probably failed.
         anyhow::ensure!(!is_stdin, "standard input has no value for {key:?}, so nothing was written");

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use anyhow::{anyhow, bail};
 use clap::{Args, Subcommand};
 
-pub use move_volume::{follow_departure, move_all, move_away};
+pub use move_volume::follow_departure;
 
 use super::connection::Session;
 use super::exit::Outcome;

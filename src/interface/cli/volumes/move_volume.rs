@@ -7,13 +7,13 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 
 use super::{VolumeTarget, find};
-use crate::connection::{Connection, Session};
+use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_json, show};
 use crate::resolve;
 use crate::style::printable;
 use crate::wait::retry::retry;
-use pannier_client::{Client, VolumeQuery};
+use pannier_client::Client;
 use pannier_util::byte_size::human_size;
 use pannier_util::progress::bar;
 use pannier_wire::types::maintenance::VolumeDeparture;
@@ -85,34 +85,6 @@ impl MoveArgs {
         }
         Ok(Exit::Ok)
     }
-}
-
-/// Moves the volumes of a node to others, one after the other. Nothing starts if one of them cannot be moved.
-pub async fn move_all(session: &Session, node_id: &str) -> anyhow::Result<()> {
-    let everywhere = session.client.in_namespace("*");
-    loop {
-        // Listed again after each move, which may have taken several volumes. Jobs may also have made new ones.
-        let mut volumes = everywhere.list_volumes(&VolumeQuery { node_id, ..VolumeQuery::default() }).await?;
-        volumes.retain(|volume| !volume.per_node);
-        for volume in &volumes {
-            let check = VolumeMoveRequest { dry_run: true, ..VolumeMoveRequest::default() };
-            session.client.in_namespace(&volume.namespace).move_volume(&volume.id, &check).await?;
-        }
-        let Some(volume) = volumes.first() else { return Ok(()) };
-        move_away(&session.client.in_namespace(&volume.namespace), &volume.id, false).await?;
-    }
-}
-
-/// Moves a volume to its standby, or else to the node that the servers choose, and waits for the end.
-pub async fn move_away(client: &Client, id: &str, as_json: bool) -> anyhow::Result<()> {
-    let volume = client.volume(id, 0).await?.value;
-    super::local_snapshots::warn_of_loss(client, std::slice::from_ref(&volume.id)).await;
-    if volume.standby.is_some()
-        && let Ok(begun) = client.fail_over_volume(id, &Default::default()).await
-    {
-        return super::failover::follow(client, &volume.node_id, begun, as_json).await.map(drop);
-    }
-    conclude(&follow(client, client.move_volume(id, &VolumeMoveRequest::default()).await?, as_json).await?, as_json)
 }
 
 /// Waits for the end of a move or a failover that the maintenance of a node has started.

@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
 use axum::response::IntoResponse as _;
 use futures_util::future::join_all;
+use tokio_util::sync::CancellationToken;
 
 use super::Auditor;
 use super::log::{AuditLog, Stream};
@@ -20,7 +21,6 @@ use pannier_api::MAX_BODY;
 use pannier_api::audit::AuditFilter;
 use pannier_rpc::Channel;
 use pannier_util::blocking;
-use pannier_util::cancellation::{CancelOnDrop, Cancellation};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::audit::{AuditGap, AuditPage, AuditRecord};
 
@@ -64,8 +64,8 @@ impl Auditor {
     async fn search_here(&self, filter: AuditFilter) -> AuditPage {
         let Some(log) = &self.log else { return gap(self.name.clone(), "its audit log is turned off".to_owned()) };
         let shared = Arc::clone(log);
-        let waiting = CancelOnDrop::default();
-        let cancellation = waiting.cancellation();
+        let cancellation = CancellationToken::new();
+        let _waiting = cancellation.clone().drop_guard();
         let records = match blocking::run(move || read(&shared, &filter, &cancellation)).await {
             Ok(Ok(records)) => records,
             Ok(Err(error)) | Err(error) => return gap(self.name.clone(), format!("its audit log cannot be read: {error}")),
@@ -96,7 +96,7 @@ async fn ask(channel: &Channel, filter: &AuditFilter) -> Result<AuditPage, Strin
 }
 
 /// Blocks.
-fn read(log: &AuditLog, filter: &AuditFilter, cancellation: &Cancellation) -> io::Result<Vec<AuditRecord>> {
+fn read(log: &AuditLog, filter: &AuditFilter, cancellation: &CancellationToken) -> io::Result<Vec<AuditRecord>> {
     let wanted = filter.limit.saturating_add(1);
     let mut records = Vec::new();
     for stream in Stream::ALL.into_iter().filter(|stream| !filter.only_denied || *stream == Stream::Denied) {
@@ -111,7 +111,7 @@ fn read_stream(
     stream: Stream,
     filter: &AuditFilter,
     wanted: usize,
-    cancellation: &Cancellation,
+    cancellation: &CancellationToken,
 ) -> io::Result<Vec<AuditRecord>> {
     let mut records = Vec::new();
     for file in log.open_files(stream)? {

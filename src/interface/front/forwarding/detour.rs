@@ -14,9 +14,6 @@ use pannier_raft::{LEADER_WAIT, Raft};
 use pannier_rpc::Channel;
 use pannier_util::query_string;
 
-/// Servers below this level do not pass a change on, and may ignore the caller by whose rights a list is filtered.
-const MIN_LEVEL: u32 = 10;
-
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a request needs the leader, which has been silent for longer than an election takes.
@@ -60,7 +57,7 @@ async fn find_server(raft: &Raft) -> Option<Channel> {
         let mut probe = Request::new(Body::empty());
         *probe.uri_mut() = Uri::from_static("/v1/status/leader");
         let has_leader = wire::send(&channel, probe, true).await.ok()?.status().is_success();
-        (has_leader && channel.level().await.ok()? >= MIN_LEVEL).then_some(channel)
+        has_leader.then_some(channel)
     };
     let mut asked: FuturesUnordered<_> =
         raft.members().into_iter().filter_map(|member| raft.channel_to(member.id, &member.address)).map(ask).collect();

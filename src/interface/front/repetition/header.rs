@@ -12,8 +12,6 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-pannier-request-id");
 /// Begins an id that an agent chose. Such an id is random, so no other request has it.
 const OF_AGENT: &str = "pannier-agent-";
 
-const OF_CLIENT: &str = "pannier-client-";
-
 /// Begins a client's id that was hashed with its token.
 const BOUND: &str = "pannier-caller-";
 
@@ -34,20 +32,7 @@ pub(crate) fn add_if_missing(headers: &mut HeaderMap) {
 
 /// The id, unless an agent chose it.
 pub(super) fn of_client(headers: &HeaderMap) -> Option<&[u8]> {
-    value(headers).filter(|id| !id.starts_with(OF_AGENT.as_bytes()) && !is_of_older_agent(id))
-}
-
-/// Agents before format level 17 choose ids without a prefix.
-fn is_of_older_agent(id: &[u8]) -> bool {
-    id.len() == 32 && id.iter().all(u8::is_ascii_hexdigit)
-}
-
-/// For a request that comes from a client: keeps its id, such as an MD5 sum, from being taken for that of an older agent.
-pub(crate) fn mark_as_of_client(headers: &mut HeaderMap) {
-    if value(headers).is_some_and(is_of_older_agent) {
-        let id = hashed(headers);
-        set(headers, OF_CLIENT, id);
-    }
+    value(headers).filter(|id| !id.starts_with(OF_AGENT.as_bytes()))
 }
 
 /// Makes a client's id differ between callers, for a node, which does not get their tokens.

@@ -11,10 +11,8 @@ use pannier_state::request_records::Fingerprint;
 use pannier_tls::seal::SealKey;
 
 pub(super) struct Identity {
-    /// Covers the request as it was sent.
+    /// Covers the request as it was sent, except for the `wait` of the start of a run or a batch, which is served after the write.
     pub fingerprint: Fingerprint,
-    /// Differs only for the start of a run or a batch, whose `wait` is served after the write.
-    pub without_wait: Fingerprint,
     /// Encrypts the response, which may hold a new token. Nobody can derive this key without the caller's own token.
     pub seal_key: SealKey,
 }
@@ -40,16 +38,14 @@ impl Identity {
     fn new(request: &BufferedRequest, secret: &[u8]) -> Self {
         // All routes treat these two alike.
         let method = if request.method == Method::POST { "PUT" } else { request.method.as_str() };
-        let target = request.uri.path_and_query().map_or("", |target| target.as_str());
-        let key = shortened(&hash(&[secret]));
-        let fingerprint_of = |target: &str| {
-            let digest = shortened(&hash(&[secret, method.as_bytes(), target.as_bytes(), &request.body]));
-            Fingerprint { key, digest }
+        let target = if Target::new(&request.method, &request.uri).starts_run() {
+            target_without_wait(&request.uri)
+        } else {
+            request.uri.path_and_query().map(ToString::to_string).unwrap_or_default()
         };
-        let fingerprint = fingerprint_of(target);
-        let starts_run = Target::new(&request.method, &request.uri).starts_run();
-        let without_wait = if starts_run { fingerprint_of(&target_without_wait(&request.uri)) } else { fingerprint };
-        Self { fingerprint, without_wait, seal_key: SealKey::of_secret(secret) }
+        let key = shortened(&hash(&[secret]));
+        let digest = shortened(&hash(&[secret, method.as_bytes(), target.as_bytes(), &request.body]));
+        Self { fingerprint: Fingerprint { key, digest }, seal_key: SealKey::of_secret(secret) }
     }
 }
 
@@ -100,15 +96,14 @@ mod tests {
     #[tokio::test]
     async fn only_the_wait_of_a_start_is_left_out() {
         let plain = identity_of("/v1/runs?namespace=a").await.fingerprint;
-        assert_eq!(identity_of("/v1/runs?wait=9s&namespace=a").await.without_wait, plain);
-        assert_ne!(identity_of("/v1/runs?wait=9s&namespace=b").await.without_wait, plain);
-        let other = identity_of("/v1/jobs?wait=9s").await;
-        assert_eq!(other.without_wait, other.fingerprint);
+        assert_eq!(identity_of("/v1/runs?wait=9s&namespace=a").await.fingerprint, plain);
+        assert_ne!(identity_of("/v1/runs?wait=9s&namespace=b").await.fingerprint, plain);
+        assert_ne!(identity_of("/v1/jobs?wait=9s").await.fingerprint, identity_of("/v1/jobs").await.fingerprint);
     }
 
     #[tokio::test]
-    async fn the_digest_of_format_level_17_is_still_computed() {
-        let stored = shortened(&hash(&[b"secret", b"PUT", b"/v1/batches?wait=90s", b"{}"]));
+    async fn the_digest_is_that_of_the_previous_release() {
+        let stored = shortened(&hash(&[b"secret", b"PUT", b"/v1/batches", b"{}"]));
         assert_eq!(identity_of("/v1/batches?wait=90s").await.fingerprint.digest, stored);
     }
 }

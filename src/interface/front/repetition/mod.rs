@@ -120,11 +120,7 @@ async fn once_in_cluster(
     request: &BufferedRequest,
     identity: &Identity,
 ) -> Result<Response<Body>, ClaimError> {
-    // Leaders before format level 17 use the header alone as the id, and do not record which request it came with.
-    if leader.has_written(request.id()) {
-        return Err(ClaimError::UnknownResult);
-    }
-    let attempt = match leader.claim_waiting_request(identity.fingerprint, identity.without_wait).await? {
+    let attempt = match leader.claim_request(identity.fingerprint).await? {
         Claim::Answered(sealed) => return sealed_response::open(&sealed, &identity.seal_key),
         Claim::Open(attempt) => attempt,
     };

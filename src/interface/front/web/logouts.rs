@@ -1,7 +1,4 @@
 //! Records logouts in the replicated state, so that copies of a session's cookie become invalid on every server.
-//!
-//! Servers below level 4 have no table for this. While the cluster has one of them, the record is an API token that is named after the
-//! session, which is what they look for.
 
 use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode, Uri};
@@ -13,7 +10,6 @@ use super::WebAccess;
 use crate::forwarding::on_leader;
 use crate::internal_routes::RECORD_LOGOUT;
 use pannier_api::{ApiError, MAX_BODY};
-use pannier_auth::Principal;
 use pannier_model::TokenId;
 use pannier_model::security::ApiToken;
 use pannier_model::web_logout::WebLogout;
@@ -22,13 +18,13 @@ use pannier_state::objects::Write;
 use pannier_state::requests::{Request as _, Responder, ServerError};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
-use pannier_wire::types::acl::AclToken;
 
 /// The reason why a logout was not recorded.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct NotRecorded(String);
 
+/// Releases below level 4 have stored an API token that is named after the session.
 pub fn has_ended(state: &State, session: TokenId) -> bool {
     let name = ApiToken::logout_name(session);
     state.object::<WebLogout>(&session).is_some() || state.security().api_tokens.values().any(|token| *token.name == *name)
@@ -37,12 +33,7 @@ pub fn has_ended(state: &State, session: TokenId) -> bool {
 impl WebAccess {
     pub(super) async fn record_logout(&self, session: TokenId, expires_at: Timestamp) -> Result<(), NotRecorded> {
         let logout = WebLogout { session, expires_at, create_index: 0, modify_index: 0 };
-        let mut response = serve_logout_record(&self.server, put(RECORD_LOGOUT, &logout)?).await;
-        // An older leader does not know the path. A newer one rejects the write because of an older server.
-        if !matches!(response.status(), StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE) {
-            // Whoever has a session may end it, so the agent sends the request itself.
-            response = self.access.forwarder.serve(Principal::Agent, put("/v1/acl/token", &as_token(&logout))?).await;
-        }
+        let response = serve_logout_record(&self.server, put(RECORD_LOGOUT, &logout)?).await;
         if response.status().is_success() {
             return Ok(());
         }
@@ -74,17 +65,6 @@ async fn store_logout(server: &Server, request: Request<Body>) -> Result<StatusC
 
 async fn propose(server: &Server, command: Command) -> Result<(), ServerError> {
     server.execute(command.into_operation(Responder::new(&mut None))).await
-}
-
-fn as_token(logout: &WebLogout) -> AclToken {
-    let seconds_left = (logout.expires_at.seconds() - Timestamp::now().seconds()).max(0) + 1;
-    AclToken {
-        name: ApiToken::logout_name(logout.session),
-        r#type: "client".to_owned(),
-        policies: vec!["read".to_owned()],
-        expiration_ttl: format!("{seconds_left}s"),
-        ..AclToken::default()
-    }
 }
 
 fn put(path: &'static str, body: &impl Serialize) -> Result<Request<Body>, NotRecorded> {

@@ -16,7 +16,7 @@ use super::status::{FailureCode, NewProject, NoteCode, Recreation, RefusalCode, 
 pub struct ProjectDefaults {
     /// `docker` or `legacy`.
     pub defaults: String,
-    /// The project is new, and only older agents keep it from `docker`.
+    /// Always false.
     pub awaits_upgrade: bool,
 }
 

@@ -5,7 +5,6 @@
 //!
 //! The standard input is the content. The standard output is an error message, if there is one.
 
-mod restore;
 mod tree;
 mod zip;
 
@@ -36,8 +35,6 @@ pub enum Content {
     Zip,
     /// A directory, sent as a tar archive.
     Tree,
-    /// A tar archive with the data of an allocation. Owners, modes and times are kept.
-    AllocationData,
 }
 
 /// The parameters of the child process, passed as JSON on the command line.
@@ -102,7 +99,6 @@ fn run(placement: &Placement) -> io::Result<()> {
             tree.only_file(|file| io::copy(&mut content, file).map(drop).map_err(truncated))?;
         }
         Content::Tar | Content::Tree => untar(input, &mut tree, placement)?,
-        Content::AllocationData => restore::unpack(input)?,
         Content::Zip => zip::unpack(input, &mut tree, placement)?,
     }
     tree.finish()

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::Blobs;
 use super::receiver::TemporaryPath;
 use super::registry_deltas::DeltaOrder;
-use super::sender::{Kind, OnProgress, Part, Sender, unknown_request};
+use super::sender::{Kind, OnProgress, Part, Sender};
 use super::site::{Found, Neighbour, Site, Turn};
 use crate::error::Cause;
 use crate::pull::Progress;
@@ -48,17 +48,10 @@ pub trait Peers: Send + Sync + 'static {
     }
 
     /// Sends a request of a transfer to a node, through the servers.
-    fn piece<'a>(&'a self, _node: &'a str, _repository: &'a str, _request: Request) -> BoxFuture<'a, Result<Reply, SourceError>> {
-        unknown_request()
-    }
+    fn piece<'a>(&'a self, node: &'a str, repository: &'a str, request: Request) -> BoxFuture<'a, Result<Reply, SourceError>>;
 
     /// Sends a request for the delta of a registry's layer to the servers.
-    fn delta<'a>(&'a self, _order: &'a DeltaOrder, _request: Request) -> BoxFuture<'a, Result<Reply, SourceError>> {
-        unknown_request()
-    }
-
-    /// A whole part, if the node or the servers are earlier than 0.18. `None`: the node does not have it.
-    fn blob<'a>(&'a self, node: &'a str, repository: &'a str, digest: Digest) -> BoxFuture<'a, Result<Option<BlobStream>, String>>;
+    fn delta<'a>(&'a self, order: &'a DeltaOrder, request: Request) -> BoxFuture<'a, Result<Reply, SourceError>>;
 
     fn has_site(&self) -> bool;
 

@@ -2,20 +2,16 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt as _};
-use tokio::io::AsyncWriteExt as _;
-use tokio::time::timeout;
 
-use super::peers::{BlobStream, Peers};
-use super::receiver::{TemporaryPath, check_room};
+use super::peers::Peers;
 use super::registry_deltas::DeltaOrder;
 use super::site::Neighbour;
-use super::{Blobs, file_id, original};
+use super::{Blobs, file_id};
 use crate::error::Cause;
 use crate::pull::Progress;
 use pannier_download::digest::Digest;
-use pannier_download::rate;
 use pannier_transfer::{Base, Original, Preference, Received, Reply, Request, Source, SourceError, Storage, TransferError, Wanted};
 
 /// How long a sender may be silent.
@@ -91,15 +87,6 @@ impl Sender<'_> {
         let rest_elsewhere = if let Self::Servers(_, _, rest) = self { Some(*rest) } else { None };
         Wanted { preference, bases: part.base.iter().cloned().collect(), is_rate_limited: true, patience, rest_elsewhere, ..whole }
     }
-
-    /// Members before 0.18 send only whole parts.
-    async fn whole(&self, digest: Digest) -> Result<Option<BlobStream>, String> {
-        match self {
-            Self::Holder { peers, node, repository } => peers.blob(node, repository, digest).await,
-            Self::Neighbour(neighbour) => neighbour.content(digest).await.map(Some),
-            Self::Servers(..) | Self::File(_) => Ok(None),
-        }
-    }
 }
 
 impl Blobs {
@@ -107,45 +94,12 @@ impl Blobs {
     pub(super) async fn receive(&self, part: &Part, sender: &Sender<'_>, progress: OnProgress<'_>) -> Result<Received, TransferError> {
         let wanted = sender.wanted(part);
         let report = |sent: pannier_transfer::Progress| progress(Progress { downloaded: sent.bytes, total: sent.total });
-        match self.inbox.receive(&wanted, sender, &report).await {
-            // An earlier release refuses the request that it does not know.
-            Err(TransferError::Refused(_)) => {
-                let opened = timeout(wanted.patience, sender.whole(part.digest)).await.map_err(|_| silent())?;
-                let stream = opened.map_err(TransferError::Refused)?.ok_or(TransferError::Missing)?;
-                let file = Box::pin(self.spool(stream, &wanted, progress)).await?;
-                let sender = Sender::File(original(std::fs::File::open(&file.0)?, part.kind.storage())?);
-                self.inbox.receive(&Wanted::new(wanted.content), &sender, &|_| {}).await
-            }
-            received => received,
-        }
-    }
-
-    async fn spool(&self, mut stream: BlobStream, wanted: &Wanted, progress: OnProgress<'_>) -> Result<TemporaryPath, TransferError> {
-        let path = TemporaryPath::new(self)?;
-        let mut file = tokio::fs::File::create(&path.0).await?;
-        let mut downloaded = 0;
-        while let Some(piece) = timeout(wanted.patience, stream.next()).await.map_err(|_| silent())? {
-            let piece = piece.map_err(|error| TransferError::Unreachable(error.to_string()))?;
-            if wanted.is_rate_limited {
-                rate::admit(piece.len()).await;
-            }
-            check_room(&self.root, piece.len() as u64)?;
-            file.write_all(&piece).await?;
-            downloaded += piece.len() as u64;
-            progress(Progress { downloaded, total: 0 });
-        }
-        file.flush().await?;
-        Ok(path)
+        self.inbox.receive(&wanted, sender, &report).await
     }
 }
 
 pub fn silent() -> TransferError {
     TransferError::Unreachable("the sender does not answer".to_owned())
-}
-
-/// The error of a sender that does not implement a request.
-pub fn unknown_request<'a>() -> BoxFuture<'a, Result<Reply, SourceError>> {
-    std::future::ready(Err(SourceError::Refused("it does not know this request".to_owned()))).boxed()
 }
 
 impl From<TransferError> for Cause {

@@ -47,7 +47,7 @@ impl Blobs {
         }
     }
 
-    /// A whole part, for backups and for members before 0.18. That of a pushed image is in gzip.
+    /// A whole part, for backups. That of a pushed image is in gzip.
     pub fn content(&self, repository: &str, pushed_to: Option<&str>, digest: Digest) -> Option<BlobStream> {
         let Original { content, storage } = self.open(repository, pushed_to, digest)?;
         let stored = Original { content, storage: Storage::Plain }.reader().ok()?;

@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::peers::BlobStream;
-use super::sender::{OnProgress, Part, Sender, silent, unknown_request};
+use super::sender::{OnProgress, Part, Sender, silent};
 use super::{Blobs, original};
 use crate::error::Cause;
 use crate::pull::Progress;
@@ -55,12 +54,7 @@ pub trait Neighbour: Send + Sync {
     fn state(&self, digest: Digest) -> BoxFuture<'_, Result<LayerState, String>>;
 
     /// Sends a request of a transfer.
-    fn piece(&self, _request: Request) -> BoxFuture<'_, Result<Reply, SourceError>> {
-        unknown_request()
-    }
-
-    /// A whole layer, if the neighbour is earlier than 0.18.
-    fn content(&self, digest: Digest) -> BoxFuture<'_, Result<BlobStream, String>>;
+    fn piece(&self, request: Request) -> BoxFuture<'_, Result<Reply, SourceError>>;
 }
 
 /// While this exists, neighbours see that this node wants or downloads a layer.
@@ -275,10 +269,11 @@ mod tests {
     use std::future::ready;
 
     use bytes::Bytes;
-    use futures_util::{FutureExt as _, StreamExt as _, stream};
+    use futures_util::FutureExt as _;
 
     use super::*;
     use crate::blobs::sender::Kind;
+    use pannier_transfer::{Original, Storage, answer_as_stored};
 
     /// Its state is a function of the seconds since its creation.
     struct Scripted {
@@ -301,9 +296,9 @@ mod tests {
             ready((self.state)(self.start.elapsed().as_secs())).boxed()
         }
 
-        fn content(&self, _: Digest) -> BoxFuture<'_, Result<BlobStream, String>> {
-            let pieces: BlobStream = stream::iter([Ok(Bytes::from_static(self.content))]).boxed();
-            ready(Ok(pieces)).boxed()
+        fn piece(&self, request: Request) -> BoxFuture<'_, Result<Reply, SourceError>> {
+            let original = Original { content: Arc::new(Bytes::from_static(self.content)), storage: Storage::Plain };
+            answer_as_stored(request, original).map(Ok).boxed()
         }
     }
 

@@ -1,8 +1,8 @@
-//! The tar archive in which the data of an ended allocation goes to a node of a release before the copier, or comes from one.
+//! The tar archive in which the data of an ended allocation goes to a user of the API.
 
 use std::collections::HashMap;
-use std::fs::{self, File, Metadata};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write};
+use std::fs::{self, Metadata};
+use std::io::{self, Write};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
@@ -29,22 +29,6 @@ pub fn write(root: &Path, output: &mut impl Write) -> io::Result<()> {
         output.write_all(&end)?;
     }
     output.flush().and(appended)
-}
-
-/// Checks that a received archive is complete, and rewinds it.
-pub fn check(file: &mut File) -> io::Result<()> {
-    let mut end = [1; END_LENGTH];
-    if file.metadata()?.len() >= END_LENGTH as u64 {
-        file.seek(SeekFrom::End(-(END_LENGTH as i64)))?;
-        file.read_exact(&mut end)?;
-    }
-    if end == [0; END_LENGTH] {
-        return file.rewind();
-    }
-    Err(io::Error::other(match String::from_utf8_lossy(&end).strip_prefix(FAILED) {
-        Some(reason) => format!("the other node cannot read {}", reason.trim_end()),
-        None => "the transfer was interrupted".to_owned(),
-    }))
 }
 
 fn append_all(archive: &mut Builder<impl Write>, root: &Path) -> io::Result<()> {
@@ -106,12 +90,11 @@ mod tests {
     #[test]
     fn the_receiver_learns_of_a_failure() {
         let dir = tempfile::tempdir().unwrap();
-        let mut file = tempfile::tempfile().unwrap();
-        assert!(check(&mut file).unwrap_err().to_string().contains("interrupted"));
-        write(dir.path(), &mut file).unwrap();
-        check(&mut file).unwrap();
-        write(&dir.path().join("gone"), &mut file).unwrap_err();
-        let reason = check(&mut file).unwrap_err().to_string();
-        assert!(reason.contains("gone") && reason.contains("No such file"), "{reason}");
+        let mut archive = Vec::new();
+        write(dir.path(), &mut archive).unwrap();
+        assert!(archive.ends_with(&[0; END_LENGTH]));
+        write(&dir.path().join("gone"), &mut archive).unwrap_err();
+        let end = String::from_utf8_lossy(&archive[archive.len() - END_LENGTH..]);
+        assert!(end.starts_with(FAILED) && end.contains("No such file"), "{end}");
     }
 }

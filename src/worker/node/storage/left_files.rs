@@ -153,7 +153,12 @@ fn volume_parts(volumes: &Path) -> Vec<Part> {
     let mut parts = Vec::new();
     for (task, directory) in subdirectories(volumes) {
         for name in written::with_data(&directory) {
-            parts.push(Part { path: directory.join(&name), task: Some(task.clone()), label: written::target_of(&name), kind: Kind::ImageVolume });
+            parts.push(Part {
+                path: directory.join(&name),
+                task: Some(task.clone()),
+                label: written::target_of(&name),
+                kind: Kind::ImageVolume,
+            });
         }
     }
     parts

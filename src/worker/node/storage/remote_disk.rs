@@ -8,10 +8,6 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
-use tokio::io::AsyncWriteExt as _;
-
 use super::alloc_dir::{AllocDir, SHARED};
 use super::disk_archive;
 use super::ephemeral_disk::take_over;
@@ -86,7 +82,7 @@ pub async fn confirm(shared: &Shared, predecessor: AllocId) {
 
 async fn copy_once(shared: &Shared, predecessor: AllocId, incoming: &AllocDir) -> Result<(), Failure> {
     let stream = ask(shared, predecessor).await.map_err(Failure::Unreachable)?;
-    Box::pin(receive(shared, stream, incoming, RULES)).await.map_err(Failure::Transfer)
+    Box::pin(receive(stream, incoming, RULES)).await.map_err(Failure::Transfer)
 }
 
 /// An unreachable node is not tried again, because [`ask`] has already waited for it.
@@ -122,44 +118,14 @@ pub async fn ask(shared: &Shared, alloc: AllocId) -> Result<DataStream, String> 
     }
 }
 
-pub async fn receive(shared: &Shared, mut stream: DataStream, incoming: &AllocDir, rules: Rules) -> Result<(), String> {
+pub async fn receive(stream: DataStream, incoming: &AllocDir, rules: Rules) -> Result<(), String> {
     let partial = incoming.partial();
     partial.remove().and_then(|()| fs::create_dir_all(partial.root())).map_err(|error| error.to_string())?;
-    let mut start = Vec::new();
-    while start.len() < copy::MAGIC.len() {
-        let piece = stream.next().await.ok_or("the transfer was interrupted")?;
-        start.extend_from_slice(&piece.map_err(|error| format!("cannot receive it: {error}"))?);
-    }
-    let is_pass = start.starts_with(copy::MAGIC);
-    let stream = stream::iter([Ok(Bytes::from(start))]).chain(stream).boxed();
-    if is_pass {
-        transfer::receive(stream, partial.root().to_owned(), rules, Box::new(|_| {})).await.map_err(|error| error.to_string())?;
-    } else {
-        unpack(shared, stream, partial.root()).await?;
-    }
+    transfer::receive(stream, partial.root().to_owned(), rules, Box::new(|_| {})).await.map_err(|error| error.to_string())?;
     fs::rename(partial.root(), incoming.root()).map_err(|error| error.to_string())
 }
 
-/// Unpacks the tar archive of an earlier release.
-async fn unpack(shared: &Shared, mut stream: DataStream, directory: &Path) -> Result<(), String> {
-    let received = async {
-        let path = directory.join("archive");
-        let mut file = tokio::fs::File::create(&path).await?;
-        while let Some(bytes) = stream.next().await {
-            file.write_all(&bytes?).await?;
-        }
-        file.flush().await?;
-        let mut file = File::open(&path)?;
-        // The open file stays readable after its removal.
-        fs::remove_file(path)?;
-        disk_archive::check(&mut file)?;
-        Ok(file)
-    };
-    let file = received.await.map_err(|error: io::Error| format!("cannot receive it: {error}"))?;
-    shared.artifacts.unpack(file, directory).await
-}
-
-/// The data that an allocation's tasks have written for their successors, as a readable stream. Earlier releases need a tar archive.
+/// The data that an allocation's tasks have written for their successors, as a readable stream. Users of the API get a tar archive.
 pub fn send(dirs: &AllocDir, is_for_copier: bool) -> io::Result<File> {
     let root = dirs.root().to_owned();
     transfer::piped(move |output| {

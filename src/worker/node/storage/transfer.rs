@@ -41,7 +41,7 @@ pub type DataStream = BoxStream<'static, io::Result<Bytes>>;
 
 /// Access to the other nodes, through the servers.
 pub trait OtherNodes: Send + Sync + 'static {
-    /// The data that an ended allocation leaves to its successor: a pass of the copier or, from an earlier release, a tar archive.
+    /// The data that an ended allocation leaves to its successor, as a pass of the copier.
     fn data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>>;
 
     /// Tells the node of an ended allocation that its successor has the data. Without this, that node keeps it.

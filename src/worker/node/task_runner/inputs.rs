@@ -17,7 +17,7 @@ use pannier_model::event_kind::DRIVER;
 use pannier_model::run::InputFile;
 use pannier_model::{AllocId, Text};
 use pannier_rpc::LinkError;
-use pannier_rpc::stored_files::{InputRequest, InputTransfer, PlainPieces};
+use pannier_rpc::stored_files::InputTransfer;
 use pannier_runtime::results::Written;
 use pannier_transfer::{Reply, Request, Source, SourceError, TransferError, Wanted};
 use pannier_util::backoff::Backoff;
@@ -46,7 +46,6 @@ struct InputSource<'a> {
     shared: &'a Shared,
     allocation: AllocId,
     name: &'a Text,
-    plain_pieces: PlainPieces,
 }
 
 pub(super) async fn fetch(request: &LaunchRequest) -> Result<(), LaunchFailure> {
@@ -171,33 +170,18 @@ async fn download(shared: &Shared, allocation: AllocId, name: &Text, file: Hashe
     if shared.inputs.renew(file.id) {
         return Ok(());
     }
-    let source = InputSource { shared, allocation, name, plain_pieces: PlainPieces::new(file.bytes) };
+    let source = InputSource { shared, allocation, name };
     let wanted = Wanted::new(file.id);
     let received = Box::pin(shared.incoming_inputs.receive_patiently(&wanted, &source, &|_| {})).await?;
     Ok(shared.inputs.adopt(file.id, move |path| received.save(path)).await?)
 }
 
-impl InputSource<'_> {
-    async fn ask_server(&self, request: Request) -> Result<Reply, LinkError> {
-        let link = &self.shared.link;
-        let node = self.shared.node.load().id;
-        let transfer = InputTransfer { allocation: self.allocation, name: self.name.clone(), request: request.clone() };
-        match link.input_transfer(node, transfer).await {
-            // A server of 0.17 does not know the call. Any other one refuses this one for the same reason.
-            Err(LinkError::Refused(_)) => {
-                let piece_at =
-                    |offset| link.input_piece(node, InputRequest { allocation: self.allocation, name: self.name.clone(), offset });
-                self.plain_pieces.answer(request, piece_at).await
-            }
-            reply => reply,
-        }
-    }
-}
-
 impl Source for InputSource<'_> {
     fn ask(&self, request: Request) -> BoxFuture<'_, Result<Reply, SourceError>> {
         Box::pin(async move {
-            self.ask_server(request).await.map_err(|error| match error {
+            let node = self.shared.node.load().id;
+            let transfer = InputTransfer { allocation: self.allocation, name: self.name.clone(), request };
+            self.shared.link.input_transfer(node, transfer).await.map_err(|error| match error {
                 LinkError::Unreachable(_) | LinkError::NoLeader => SourceError::Unreachable(error.to_string()),
                 _ => SourceError::Refused(error.to_string()),
             })

@@ -12,7 +12,7 @@ use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::volume::Volume;
 use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_rpc::cluster_network::{FeedVersion, NetworkUpdate};
-use pannier_rpc::ingress::{IngressReport, TableVersion, VersionedTable};
+use pannier_rpc::ingress::{IngressReport, TableVersion};
 use pannier_rpc::node_data::{Data, DataBatch, Followed, Subject};
 use pannier_rpc::restart_turn::{TurnRequest, TurnStep};
 use pannier_rpc::volumes::{VolumeReport, VolumeWork};
@@ -196,7 +196,11 @@ impl NodeLink for FakeServers {
         .boxed()
     }
 
-    fn route_table(&self, _node: NodeId, _known: TableVersion) -> BoxFuture<'_, Result<Option<VersionedTable>, LinkError>> {
+    fn route_change(
+        &self,
+        _node: NodeId,
+        _known: TableVersion,
+    ) -> BoxFuture<'_, Result<Option<pannier_rpc::route_change::RouteChange>, LinkError>> {
         std::future::pending().boxed()
     }
 

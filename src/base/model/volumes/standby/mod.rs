@@ -137,20 +137,6 @@ impl Standby {
     pub fn waives_lease(&self) -> bool {
         self.is_unleased && self.needs_force()
     }
-
-    /// Resets what came with [`Switch::SINCE`]. A write with any of it is refused while a server of an earlier release is in the cluster.
-    pub fn drop_newer_fields(&mut self) {
-        self.is_unleased = false;
-        self.shut_down_at = None;
-        self.switch = None;
-        self.lacks_witness = false;
-        for standby in &mut self.nodes {
-            standby.readiness = Readiness::Unknown;
-        }
-        for loss in self.failovers.iter_mut().filter_map(|failover| failover.loss.as_mut()) {
-            loss.end = LossEnd::Unrecorded;
-        }
-    }
 }
 
 impl Readiness {

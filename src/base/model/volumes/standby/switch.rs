@@ -47,9 +47,6 @@ pub enum SwitchPhase {
 }
 
 impl Switch {
-    /// The schema level that has switches.
-    pub const SINCE: u32 = 17;
-
     pub fn new(from: NodeId, to: NodeId, cause: SwitchCause, now: Timestamp) -> Self {
         Self { from, to, requested_at: now, phase: SwitchPhase::CatchingUp, phase_since: now, reason: None, cause, awaited: Vec::new() }
     }

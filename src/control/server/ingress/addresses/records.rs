@@ -20,7 +20,7 @@ use pannier_model::ingress_address::{ADDRESSES_KEY, CreatedHosts, DnsZone, Float
 use pannier_model::source::Source;
 use pannier_model::{Job, Text, namespace};
 use pannier_state::State;
-use pannier_state::objects::{Object as _, Write};
+use pannier_state::objects::Write;
 use pannier_util::backoff::doubled;
 use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
@@ -256,7 +256,7 @@ impl Keeper {
 
     async fn store_created(&self, state: &State) {
         let zone = &self.row.name;
-        if self.created != created_hosts(state, zone) && Box::pin(self.server.raft().can_use_level(CreatedHosts::SINCE)).await {
+        if self.created != created_hosts(state, zone) {
             let row = CreatedHosts { zone: zone.clone(), names: self.created.iter().cloned().collect(), create_index: 0, modify_index: 0 };
             self.server.propose(Write::put(row).into()).await.or_log();
         }

@@ -29,8 +29,7 @@ impl Server {
             return response(&self.store().load(), &request, index);
         }
         let batch = existing_batch(&state, &request.namespace, &request.id)?;
-        let knows_admission = self.knows_admission().await;
-        let lost = if knows_admission { state.lost_results(batch) } else { 0 };
+        let lost = state.lost_results(batch);
         if count_to_repeat(batch.counts, state.runs_cancelled_by_halt(&request.namespace, &request.id), &request) + lost == 0 {
             return Ok(BatchRetried { retried: 0, remaining: 0, index: batch.modify_index });
         }
@@ -49,7 +48,7 @@ impl Server {
             refused: Vec::new(),
             submitter: request.submitter.clone(),
             at: Timestamp::now(),
-            options: (knows_admission || batch.is_of_images).then(|| BatchOptions { images, ..BatchOptions::default() }),
+            options: Some(BatchOptions { images, ..BatchOptions::default() }),
         };
         let ids = Ids::of_request();
         for (ordinal, (item, parameters)) in (0..).zip(repetitions) {

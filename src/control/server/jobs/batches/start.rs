@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Ids, existing_batch, invalid, needs_upgrade, usable_parent};
+use super::{Ids, existing_batch, invalid, usable_parent};
 use crate::jobs::children::check_rules;
 use crate::{Server, ServerError, check_registration};
 use pannier_model::batch::{MAX_RUNS_PER_REQUEST, MAX_TEMPLATES};
@@ -47,9 +47,6 @@ impl Server {
         if let Some(index) = self.written_before() {
             let expected = request.batch.clone().unwrap_or_else(|| ids.batch());
             return Ok(response(&self.store().load(), &request.namespace, &expected, index)?);
-        }
-        if !self.knows_admission().await {
-            return Err(needs_upgrade().into());
         }
         let state = self.store().load();
         check_request(&state, request)?;
@@ -95,7 +92,7 @@ impl Server {
             let key = JobKey::new(request.namespace.clone(), IMAGE_RUNS);
             let mut job = Job { name: key.id.clone(), key, submitter: None, ..template.clone() };
             self.pin_followed_images(&mut job).await;
-            self.require_node_meta(&mut job).await;
+            job.require_node_meta();
             let outcome = self.complete_version(&mut job).await;
             if let Err(error) = outcome.and_then(|()| check_template(state, &job)) {
                 refusals.insert(number, error);

@@ -8,7 +8,7 @@ use super::step::{departure_of, failed_departure, remaining_volumes};
 use crate::volumes::moves::start::new_move;
 use crate::volumes::moves::{self, ATTEMPTS, is_conflict};
 use crate::{Server, ServerError};
-use pannier_model::maintenance::{Maintenance, SINCE};
+use pannier_model::maintenance::Maintenance;
 use pannier_model::{Eligibility, NodeId};
 use pannier_state::maintenance_requests::{DrainWithVolumes, MaintenanceStart, StartMaintenance};
 use pannier_state::objects::{AnyWrite, Write};
@@ -21,9 +21,6 @@ impl Server {
     /// Starts a maintenance, unless the node has one in progress.
     pub(crate) async fn start_maintenance(&self, request: StartMaintenance) -> Result<MaintenanceStart, ServerError> {
         let StartMaintenance { node, permissions } = request;
-        if !self.raft().can_use_level(SINCE).await {
-            return Ok(MaintenanceStart::Unsupported);
-        }
         let servers = self.await_quorum_without(node).await?;
         let _turn = self.maintenance_turn.lock().await;
         let mut report = self.maintenance_report(node, servers).await?;

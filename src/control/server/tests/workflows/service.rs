@@ -4,7 +4,6 @@ use super::*;
 use pannier_model::fleet::Hold;
 use pannier_model::group::VolumeRequest;
 use pannier_model::policy::UpdateStrategy;
-use pannier_model::task::{Lifecycle, LifecycleHook};
 use pannier_model::volume::{MKDIR_PLUGIN, plugin_attribute};
 use pannier_model::{DeploymentStatus, NodeId};
 
@@ -107,28 +106,13 @@ fn a_dependency_that_never_gets_healthy_fails_the_job() {
 }
 
 #[test]
-fn a_node_of_an_earlier_release_gets_no_step_that_it_would_run_as_a_service() {
+fn an_outdated_node_gets_no_work_until_it_is_upgraded() {
     let mut world = World::new();
-    for (version, expected) in [("0.6.0", "db[0]"), ("0.7.0", "db[0] migrate[0]")] {
+    for (version, expected) in [("0.17.0", ""), ("0.18.0", "db[0]")] {
         let mut node = fixtures::node(1);
         node.attributes.insert("pannier.version".into(), version.into());
         world.state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: world.now });
         world.run(&shop());
-        world.become_healthy("db[0]");
-        assert_eq!(world.live(), expected);
-    }
-}
-
-#[test]
-fn a_node_of_an_earlier_release_gets_no_group_of_only_sidecars() {
-    let (mut world, mut group) = (World::new(), service("proxy", &[]));
-    group.tasks[0].lifecycle = Some(Lifecycle { hook: LifecycleHook::Prestart, sidecar: true });
-    let job = super::job("side", JobType::Service, vec![group]);
-    for (version, expected) in [("0.7.0", ""), ("0.8.0", "proxy[0]")] {
-        let mut node = fixtures::node(1);
-        node.attributes.insert("pannier.version".into(), version.into());
-        world.state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: world.now });
-        world.run(&job);
         assert_eq!(world.live(), expected);
     }
 }

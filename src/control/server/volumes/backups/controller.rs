@@ -11,7 +11,7 @@ use super::{end, propose, scopes, secrets, settled_state, together, write};
 use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::{Server, ServerError};
 use pannier_model::Volume;
-use pannier_model::volume_backup::{BackupOutcome, Backups, LeftCopy};
+use pannier_model::volume_backup::{BackupOutcome, Backups};
 use pannier_state::objects::Write;
 use pannier_state::{Rejection, State, Table};
 use pannier_util::clock::Timestamp;
@@ -98,15 +98,9 @@ async fn execute(server: &Server, state: &State, step: Step) -> Result<(), Serve
         }
         Step::Fail(row, reason) => end(server, state, row, BackupOutcome::failed(reason)).await,
         Step::Switch(row, volume) => {
-            let mut switched = Backups { run: None, awaits_restore: false, ..row.clone() };
-            if let Some(left) = decision::left_copy(state, &row, &volume, Timestamp::now())
-                && Box::pin(server.raft().can_use_level(LeftCopy::SINCE)).await
-            {
-                switched.left_copy = Some(left);
-            }
-            if Box::pin(server.raft().can_use_level(Backups::RESTORED_AT_SINCE)).await {
-                switched.restored_at = Some(Timestamp::now());
-            }
+            let now = Timestamp::now();
+            let left_copy = decision::left_copy(state, &row, &volume, now).or_else(|| row.left_copy.clone());
+            let switched = Backups { run: None, awaits_restore: false, left_copy, restored_at: Some(now), ..row.clone() };
             match propose(server, decision::writes(state, switched, Some(*volume), Timestamp::now())).await {
                 // The name is taken on the new node, for example. The volume must not stay held.
                 Err(ServerError::Rejected(reason)) if !matches!(reason, Rejection::ObjectConflict { .. }) => {

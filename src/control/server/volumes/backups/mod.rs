@@ -48,11 +48,10 @@ impl Server {
     ///
     /// `is_recovery`: the state is that of a lost cluster. The row records the time then.
     pub(crate) async fn skip_missed_state_backup(&self, is_recovery: bool) -> Result<(), ServerError> {
-        let records_recovery = is_recovery && Box::pin(self.raft().can_use_level(Backups::RESTORED_AT_SINCE)).await;
         let state = self.store().load();
         let Some(row) = state.object::<Backups>(&BackupSubject::Cluster) else { return Ok(()) };
         let now = Timestamp::now();
-        let restored_at = if records_recovery { Some(now) } else { row.restored_at };
+        let restored_at = if is_recovery { Some(now) } else { row.restored_at };
         write(self, &state, Backups { run: None, settled_at: now, restored_at, ..Backups::clone(row) }).await
     }
 }

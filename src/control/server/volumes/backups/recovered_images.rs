@@ -88,7 +88,7 @@ fn has_holder(machines: &ImageHolders<'_>, image: &PushedImage, status: &CopySta
 async fn push(server: &Server, image: &PushedImage, directory: &Path) -> Result<(), Failure> {
     // A holder whose copy has failed may be the only node.
     let without_holders = PushedImage { holders: Vec::new(), ..image.clone() };
-    let node = server.image_receiver(&server.store().load(), &without_holders).await;
+    let node = server.image_receiver(&server.store().load(), &without_holders);
     let Some(node) = node else { return Ok(()) };
     for part in image.parts() {
         send_part(server, node, image, part, directory).await?;

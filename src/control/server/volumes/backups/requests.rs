@@ -9,7 +9,7 @@ use crate::{Server, ServerError, request_id};
 use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, CLUSTER_REPOSITORY};
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups, PAUSED};
-use pannier_model::{NodeId, NodeStatus, Text, Volume, VolumeId, local_snapshots};
+use pannier_model::{NodeId, NodeStatus, Text, Volume, VolumeId};
 use pannier_state::backup_requests::{BackupsChanged, ChangeBackups, RestoreVolume};
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
@@ -76,9 +76,6 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
             subject
         }
         ChangeBackups::SaveLocal(id) | ChangeBackups::DeleteLocal(id) => {
-            if !Box::pin(server.raft().can_use_level(local_snapshots::SINCE)).await {
-                return Err(invalid("local snapshots need pannier 0.18 on all servers: upgrade them first"));
-            }
             let volume = state.volume(id).filter(|volume| !volume.is_deleted()).ok_or(ServerError::NotFound("volume not found".into()))?;
             let decide = if matches!(request, ChangeBackups::SaveLocal(_)) { local::save } else { local::delete };
             let (mut row, run) = decide(&state, volume, at).map_err(|error| invalid(error.to_string()))?;
@@ -88,12 +85,7 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
             BackupSubject::Volume(id)
         }
         ChangeBackups::Restore(request) => {
-            let (mut row, volume) = restore(server, &state, request, at)?;
-            if let Some(run) = &mut row.run
-                && run.needs_stopped_users
-            {
-                run.needs_stopped_users = Box::pin(server.raft().can_use_level(BackupRun::NEEDS_STOPPED_USERS_SINCE)).await;
-            }
+            let (row, volume) = restore(server, &state, request, at)?;
             if state.volume(volume.id).is_none() && is_named_like_project_volume(&volume.name) {
                 server.record_level_before_volume().await?;
             }

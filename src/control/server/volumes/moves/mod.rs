@@ -41,7 +41,7 @@ pub(crate) async fn record(server: &Arc<Server>, node: NodeId, report: MoveRepor
     let stops_users = row.phase == MovePhase::Copying && next.phase == MovePhase::Stopping;
     if stops_users {
         // The jobs may have got other instances, with other images, during the copy.
-        let writes = server.download_writes(&state, downloads::volumes::for_move(&state, row)).await;
+        let writes = server.download_writes(&state, downloads::volumes::for_move(&state, row));
         if !writes.is_empty() {
             return server.propose(Command::WriteObjects { writes }).await.map(drop);
         }
@@ -124,7 +124,7 @@ impl Server {
     pub(crate) async fn write_move(&self, state: &State, next: &VolumeMove) -> Result<u64, ServerError> {
         let mut writes = decision::writes_of(state, next);
         if next.is_active() {
-            writes.extend(self.download_writes(state, downloads::volumes::for_move(state, next)).await);
+            writes.extend(self.download_writes(state, downloads::volumes::for_move(state, next)));
         }
         let index = self.propose(Command::WriteObjects { writes }).await?.index;
         info!(number = next.number, volume = %next.volumes[0].name, phase = ?next.phase, "the move of a volume has a new phase");

@@ -41,8 +41,6 @@ pub(crate) struct Standbys {
     assigned_at: Option<Instant>,
     /// By set and primary.
     caches: BTreeMap<(VolumeId, NodeId), Cache>,
-    /// See [`Situation::stores_switches`].
-    stores_switches: bool,
     /// `None`: no volume has a standby or an image.
     tick: Option<Duration>,
 }
@@ -65,17 +63,13 @@ impl Controller for Standbys {
         let [jobs, volumes, copies] = [Table::Jobs, Table::Volumes, Table::NodeCopies].map(|table| server.store().watch_table(table));
         lock(&server.standbys).forget_silence();
         let checked_at = Instant::now();
-        Self { jobs, volumes, copies, checked_at, assigned_at: None, caches: BTreeMap::new(), stores_switches: false, tick: None }
+        Self { jobs, volumes, copies, checked_at, assigned_at: None, caches: BTreeMap::new(), tick: None }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         self.jobs.mark_unchanged();
         self.volumes.mark_unchanged();
         self.copies.mark_unchanged();
-        let has_sets = server.store().load().volumes_with(VolumeFeature::Standby).next().is_some();
-        if has_sets {
-            self.stores_switches = server.stores_switches().await;
-        }
         let state = server.store().load();
         if state.volumes().next().is_none() && state.listed_copies().next().is_none() {
             self.tick = None;
@@ -162,11 +156,9 @@ impl Standbys {
         let state = server.store().load();
         let now = Timestamp::now();
         let seen = lock(&server.standbys).of(set, Instant::now()).with_old_copy(&state, set, now);
-        let stores_switches = self.stores_switches;
         let indispensable = &server.indispensable_names();
-        let next_step = |misfits: &Misfits| {
-            takeover::next_step(&Situation { state: &state, set, seen: &seen, misfits, indispensable, stores_switches, now })
-        };
+        let next_step =
+            |misfits: &Misfits| takeover::next_step(&Situation { state: &state, set, seen: &seen, misfits, indispensable, now });
         let cache = self.caches.entry((set.standby.set, set.primary())).or_default();
         let due = next_step(&cache.misfits);
         let is_outdated = cache.fitted_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL);
@@ -206,8 +198,7 @@ impl Standbys {
         let seen = lock(&server.standbys).of(&set, Instant::now()).with_old_copy(state, &set, now);
         let cache = self.caches.entry((stored.set, set.primary())).or_default();
         let indispensable = &server.indispensable_names();
-        let situation =
-            Situation { state, set: &set, seen: &seen, misfits: &cache.misfits, indispensable, stores_switches: self.stores_switches, now };
+        let situation = Situation { state, set: &set, seen: &seen, misfits: &cache.misfits, indispensable, now };
         let mut chosen = stored.clone();
         let is_due = cache.searched_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL);
         if assignment::is_settled(state, &set.volumes) && (is_due || wanted.has_changed()) {

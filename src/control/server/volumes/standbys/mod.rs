@@ -123,7 +123,7 @@ impl Server {
         let decide = |situation: &Situation<'_>| -> Decision {
             let command = requests::cancel(situation)?;
             // A node that shuts down would ask for the next one at once.
-            if situation.seen.is_leaving || !situation.stores_switches {
+            if situation.seen.is_leaving {
                 lock(&self.standbys).record_failure(situation.set.standby.set, Instant::now());
             }
             Ok(command)
@@ -133,7 +133,6 @@ impl Server {
 
     /// Proposes a decision about the set of a volume. It is made again if another write comes in between.
     async fn change_set(&self, id: VolumeId, decide: &(dyn Fn(&Situation<'_>) -> Decision + Sync)) -> Result<u64, ServerError> {
-        let stores_switches = self.stores_switches().await;
         let indispensable = &self.indispensable_names();
         let mut attempt = 1;
         loop {
@@ -145,7 +144,7 @@ impl Server {
                 let seen = lock(&self.standbys).of(&set, Instant::now()).with_old_copy(&state, &set, now);
                 // A node that shuts down repeats its request many times during the takeover.
                 let misfits = if seen.is_leaving && volume.is_held { Misfits::new() } else { readiness::misfits(&state, &set, now) };
-                decide(&Situation { state: &state, set: &set, seen: &seen, misfits: &misfits, indispensable, stores_switches, now })
+                decide(&Situation { state: &state, set: &set, seen: &seen, misfits: &misfits, indispensable, now })
             });
             let Some(command) = decision.map_err(refused)? else { return Ok(state.index()) };
             match Box::pin(self.propose(command)).await {
@@ -153,10 +152,6 @@ impl Server {
                 result => return Ok(result?.index),
             }
         }
-    }
-
-    async fn stores_switches(&self) -> bool {
-        Box::pin(self.raft().can_use_level(Switch::SINCE)).await
     }
 
     /// What the standbys of a volume have reported lately. Only the leader knows it.

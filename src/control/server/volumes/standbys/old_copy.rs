@@ -12,7 +12,7 @@ impl Seen {
     pub(super) fn with_old_copy(mut self, state: &State, set: &Set<'_>, now: Timestamp) -> Self {
         let Some(handover) = set.volumes[0].reversible_handover() else { return self };
         // A primary of an earlier release may renew its lease alone until its first transfer.
-        let needs_grant = state.node(set.primary()).is_some_and(|node| has_keeper(node) && !node.is_older_than("0.18.0"));
+        let needs_grant = state.node(set.primary()).is_some_and(|node| has_keeper(node) && !node.is_outdated());
         if self.is_alive() || !needs_grant {
             return self;
         }

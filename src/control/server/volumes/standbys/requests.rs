@@ -137,9 +137,7 @@ pub(super) fn force(situation: &Situation<'_>, target: Option<NodeId>) -> Decisi
     }
     let node = candidates(situation, target, SwitchCause::Forced)?[0];
     let is_stuck = standby.takeover.is_some_and(|current| current.kind != TakeoverKind::Planned || situation.seen.phase_for >= STUCK_AFTER);
-    // Without a stored switch, nothing would remember to go on after a failure of the last copy.
-    let would_fail = !situation.stores_switches && situation.seen.has_just_failed;
-    if is_stuck || would_fail || !can_send(situation) {
+    if is_stuck || !can_send(situation) {
         return Ok(Some(takeover::force(situation, node)));
     }
     if standby.active_switch().is_some_and(|switch| switch.cause == SwitchCause::Forced) && destination(situation).is_some_and(is_wanted) {
@@ -165,7 +163,7 @@ pub(super) fn cancel(situation: &Situation<'_>) -> Decision {
 
 /// Records the primary's shutdown. A node without a keeper asks for leases until it is off, which would remove the record again.
 pub(super) fn note_shutdown(situation: &Situation<'_>) -> Option<Command> {
-    let is_due = situation.stores_switches && situation.set.standby.shut_down_at.is_none() && situation.primary().is_some_and(has_keeper);
+    let is_due = situation.set.standby.shut_down_at.is_none() && situation.primary().is_some_and(has_keeper);
     is_due.then(|| situation.write(|_, standby| standby.shut_down_at = Some(situation.now)))
 }
 

@@ -34,8 +34,6 @@ pub(super) struct Situation<'a> {
     pub misfits: &'a Misfits,
     /// The names of the nodes without which the servers have no quorum.
     pub indispensable: &'a [String],
-    /// Whether all servers understand [`Switch::SINCE`].
-    pub stores_switches: bool,
     pub now: Timestamp,
 }
 
@@ -104,14 +102,8 @@ impl<'a> Situation<'a> {
         self.set.standby.policy.failover == FailoverMode::Auto && self.is_indispensable(node)
     }
 
-    /// Like [`Set::write`], without what a server could not read.
     pub fn write(&self, change: impl Fn(&mut Volume, &mut Standby)) -> Command {
-        self.set.write(self.now, |volume, standby| {
-            change(volume, standby);
-            if !self.stores_switches {
-                standby.drop_newer_fields();
-            }
-        })
+        self.set.write(self.now, change)
     }
 
     pub fn store(&self, takeover: Option<Takeover>, switch: Option<Switch>) -> Command {

@@ -38,9 +38,6 @@ pub(super) fn updated(situation: &Situation<'_>, shortage: Option<String>, uncha
         own.readiness = readiness_of(situation, own);
     }
     standby.problem = problem(situation, &standby.nodes, shortage);
-    if !situation.stores_switches {
-        standby.drop_newer_fields();
-    }
     let kept_for = if standby.problem.is_some() && standby.nodes == set.standby.nodes { TEXT_KEPT } else { PROBLEM_KEPT };
     if set.standby.problem.is_some() && unchanged_for < kept_for {
         standby.nodes.clone_from(&set.standby.nodes);
@@ -113,9 +110,7 @@ fn failover_command(situation: &Situation<'_>, flags: &str) -> String {
 fn of_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String> {
     let Some(standby) = standby_in_quorum(situation) else { return of_primary_in_quorum(situation, nodes) };
     let primary = situation.name_of(situation.set.primary());
-    let effect = if !situation.stores_switches {
-        "the volume's tasks stop while it is away; use three servers".to_owned()
-    } else if situation.is_indispensable(situation.set.primary()) {
+    let effect = if situation.is_indispensable(situation.set.primary()) {
         format!("the failover is not automatic. Without {primary} there is no quorum to force it either; use three servers")
     } else {
         format!(
@@ -125,7 +120,7 @@ fn of_quorum(situation: &Situation<'_>, nodes: &[StandbyNode]) -> Option<String>
         )
     };
     let mut parts = vec![format!("its standby {standby} is also needed for the quorum, so {effect}")];
-    if situation.stores_switches && situation.primary().is_some_and(|node| !has_keeper(node)) {
+    if situation.primary().is_some_and(|node| !has_keeper(node)) {
         parts.push(format!("until {primary} is upgraded, the volume's tasks also stop while {standby} is away"));
     }
     parts.extend(of_unready_standby(situation, nodes));

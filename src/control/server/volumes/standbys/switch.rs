@@ -54,10 +54,8 @@ pub(super) fn obstacle(situation: &Situation<'_>, node: NodeId) -> Option<String
         return Some(format!("{} is in maintenance", situation.name_of(node)));
     }
     let is_copying = situation.seen.standbys.get(&node).is_some_and(|standby| standby.failing_for < FAILING_AFTER);
-    let may_wait = situation.stores_switches || situation.seen.is_leaving;
     match situation.readiness(node) {
-        Readiness::Behind | Readiness::NoCopy if is_copying && may_wait => None,
-        Readiness::Ready if !may_wait => open_download(situation, node),
+        Readiness::Behind | Readiness::NoCopy if is_copying => None,
         readiness => situation.explain(node, readiness),
     }
 }
@@ -68,7 +66,7 @@ fn open_download(situation: &Situation<'_>, node: NodeId) -> Option<String> {
 
 pub(super) fn begin(situation: &Situation<'_>, to: NodeId, cause: SwitchCause) -> (Step, Command) {
     let switch = Switch::new(situation.set.primary(), to, cause, situation.now);
-    if cause == SwitchCause::Forced || !situation.stores_switches || has_caught_up(situation, &switch) {
+    if cause == SwitchCause::Forced || has_caught_up(situation, &switch) {
         return stop(situation, &switch);
     }
     enter(situation, switch)

@@ -159,15 +159,7 @@ impl World {
         let set = Set::all(&self.state).remove(0);
         let seen = self.observed.of(&set, self.start + self.time);
         let now = Timestamp(0) + self.time;
-        decide(&Situation {
-            state: &self.state,
-            set: &set,
-            seen: &seen,
-            misfits: &Misfits::new(),
-            indispensable: &[],
-            stores_switches: true,
-            now,
-        })
+        decide(&Situation { state: &self.state, set: &set, seen: &seen, misfits: &Misfits::new(), indispensable: &[], now })
     }
 
     fn force(&mut self) -> Result<(), Refusal> {

@@ -2,12 +2,15 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use regex::RegexBuilder;
+use globset::{GlobBuilder, GlobSet};
 
 use super::{Args, Problem};
 use crate::files::FileAccess;
 use crate::hcl::value::{MAX_WEIGHT, Value};
 use pannier_util::text_file;
+
+/// Each pair of braces in a pattern takes room on the stack.
+const MAX_PATTERN_BYTES: usize = 1024;
 
 /// All functions of this module, with their number of arguments.
 pub const NAMES: [(&str, usize); 8] =
@@ -80,49 +83,15 @@ fn directory_of(path: &str) -> String {
 
 /// The files below `directory` that match a pattern with `*`, `**`, `?`, `[a-z]` and `{a,b}`, sorted.
 fn fileset(directory: &str, pattern: &str, files: &dyn FileAccess) -> Result<Value, Problem> {
-    let regex = RegexBuilder::new(&glob_to_regex(pattern))
-        .size_limit(1 << 20)
-        .build()
-        .map_err(|_| Problem::at(1, format!("{pattern:?} is not a pattern")))?;
+    if pattern.len() > MAX_PATTERN_BYTES {
+        return Err(Problem::at(1, format!("a pattern may have at most {MAX_PATTERN_BYTES} bytes")));
+    }
+    let glob = GlobBuilder::new(pattern).literal_separator(true).empty_alternates(true).build().and_then(|glob| GlobSet::new([glob]));
+    let glob = glob.map_err(|error| Problem::at(1, format!("{pattern:?} is not a pattern: {}", error.kind())))?;
     let mut found = files.files_below(directory).map_err(|problem| Problem::at(0, problem))?;
-    found.retain(|path| regex.is_match(path));
+    found.retain(|path| glob.is_match(path));
     found.sort();
     Ok(Value::strings(found)?)
-}
-
-fn glob_to_regex(pattern: &str) -> String {
-    let mut regex = String::from("^");
-    let mut chars = pattern.chars().peekable();
-    let mut in_braces = false;
-    while let Some(c) = chars.next() {
-        match c {
-            '*' if chars.peek() == Some(&'*') => {
-                chars.next();
-                if chars.peek() == Some(&'/') {
-                    chars.next();
-                    regex.push_str("(?:.*/)?");
-                } else {
-                    regex.push_str(".*");
-                }
-            }
-            '*' => regex.push_str("[^/]*"),
-            '?' => regex.push_str("[^/]"),
-            '{' => {
-                in_braces = true;
-                regex.push_str("(?:");
-            }
-            '}' if in_braces => {
-                in_braces = false;
-                regex.push(')');
-            }
-            ',' if in_braces => regex.push('|'),
-            '[' | ']' => regex.push(c),
-            '-' | '^' => regex.push(c),
-            other => regex.push_str(&regex::escape(other.encode_utf8(&mut [0; 4]))),
-        }
-    }
-    regex.push('$');
-    regex
 }
 
 #[cfg(test)]

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
 use super::server::{FakeServer, at_once};
-use crate::handles::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
+use crate::handles::{ClusterHandle, ClusterHealth, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
+use pannier_model::TokenId;
 use pannier_model::autopilot::AutopilotConfig;
-use pannier_model::security::{Access, ApiToken, JoinToken, Role, SecurityChange};
-use pannier_model::{Text, TokenId};
+use pannier_model::security::{JoinToken, Role, SecurityChange};
 use pannier_state::{Command, Rejection};
 use pannier_util::clock::Timestamp;
 
@@ -43,17 +43,6 @@ impl ClusterHandle for FakeServer {
 
     fn rotate_operator_token(&self) -> PendingResult<'_, String> {
         at_once(Ok("another".to_owned()))
-    }
-
-    fn require_level(&self, _: u32) -> PendingResult<'_, ()> {
-        at_once(Ok(()))
-    }
-
-    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> PendingResult<'_, NewApiToken> {
-        let created_at = Timestamp(0);
-        let expires_at = ttl.map(|ttl| created_at + ttl);
-        let token = ApiToken { id: TokenId(5), name, access, created_at, expires_at, create_index: 7 };
-        at_once(Ok(NewApiToken { token, secret: "the secret".to_owned() }))
     }
 
     fn revoke_api_token(&self, id: TokenId) -> PendingResult<'_, ()> {

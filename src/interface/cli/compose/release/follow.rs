@@ -33,8 +33,6 @@ const RESTORED_CHECK_PATIENCE: Duration = Duration::from_secs(12);
 
 const LEFT: &str = "The project is left as it is; `pannier compose down` stops it.";
 const GOES_ON: &str = "The cluster goes on; `pannier compose history` shows the result.";
-const UNFINISHED: &str = "The change is neither finished nor undone: services may differ in their versions and passwords. \
-    `pannier compose ps` shows them, `pannier compose up` applies the file, and `pannier compose down` stops the project.";
 
 struct Follower<'a> {
     session: &'a Session,
@@ -57,8 +55,6 @@ enum Ending {
     Failed(String),
     /// At the first Ctrl-C.
     Interrupted,
-    /// At the second one.
-    Left,
 }
 
 /// Returns `false` after Ctrl-C.
@@ -66,7 +62,6 @@ pub async fn until(session: &Session, release: &mut Release, goal: &Goal, interr
     if release.record().is_none() && goal.services.is_empty() {
         return Ok(!interrupts.has_any());
     }
-    let unfinished = if release.local.is_some() { UNFINISHED } else { GOES_ON };
     let mut follower = Follower {
         session,
         release,
@@ -91,13 +86,12 @@ pub async fn until(session: &Session, release: &mut Release, goal: &Goal, interr
             "`up` was interrupted".to_owned()
         }
         Ending::Interrupted => return interrupted(&format!("The cluster goes on with the change. {LEFT}")),
-        Ending::Left => return interrupted(unfinished),
     };
     let mut text = match interrupts.until_second(Box::pin(follower.go_back())).await {
         Some(Ok(None)) => failure,
         Some(Ok(Some(result))) => format!("{failure}\n\n{result}"),
-        Some(Err(error)) => format!("{failure}\n\nThe rollback could not be followed to its end: {error:#}\n{unfinished}"),
-        None => format!("{failure}\n\n{unfinished}"),
+        Some(Err(error)) => format!("{failure}\n\nThe rollback could not be followed to its end: {error:#}\n{GOES_ON}"),
+        None => format!("{failure}\n\n{GOES_ON}"),
     };
     if let Some(release) = follower.release.record()
         && release.failure.as_ref().is_some_and(|failure| failure.code == FailureCode::Deployment)
@@ -115,11 +109,6 @@ impl Follower<'_> {
             let Some(found) = interrupts.until_first(Box::pin(self.poll())).await else { return Ok(Ending::Interrupted) };
             if let Some(ending) = found? {
                 return Ok(ending);
-            }
-            if let Some(local) = &mut self.release.local
-                && interrupts.until_second(Box::pin(local.step())).await.transpose()?.is_none()
-            {
-                return Ok(Ending::Left);
             }
         }
     }
@@ -196,10 +185,10 @@ impl Follower<'_> {
     /// Waits a moment for a change of the project.
     async fn refresh(&mut self) -> anyhow::Result<()> {
         let client = &self.session.client;
-        let Release { project, response, local, .. } = &mut *self.release;
+        let Release { project, response, job_view, .. } = &mut *self.release;
         let project = project.as_str();
-        if let Some(local) = local {
-            self.status = Box::pin(local.next_status()).await?;
+        if let Some(view) = job_view {
+            self.status = Box::pin(view.next_status()).await?;
         } else {
             let index = self.index;
             if index > 0 {
@@ -282,10 +271,7 @@ impl Follower<'_> {
             return Ok(());
         };
         let (client, project) = (&self.session.client, &self.release.project);
-        match &mut self.release.local {
-            Some(local) => Box::pin(local.cancel()).await?,
-            None => _ = retry(|| client.cancel_release(project, number)).await?,
-        }
+        retry(|| client.cancel_release(project, number)).await?;
         Box::pin(self.refresh()).await
     }
 
@@ -317,9 +303,6 @@ impl Follower<'_> {
             let may_leave = services.iter().all(|service| service.failure.is_none());
             if !self.is_open() || (may_leave && started_at.elapsed() >= RESTORED_CHECK_PATIENCE) {
                 return Ok(Box::pin(self.result_of_rollback()).await);
-            }
-            if let Some(local) = &mut self.release.local {
-                Box::pin(local.step()).await?;
             }
             Box::pin(self.refresh()).await?;
         }

@@ -1,11 +1,11 @@
 //! Submits a release of a project, and follows it. Every command that changes what is deployed goes through here.
 //!
-//! The leader plans the release, and finishes or undoes it. While the servers cannot do that, `local` takes their place.
+//! The leader plans the release, and finishes or undoes it.
 
 mod failure;
 mod follow;
 mod goal;
-mod local;
+mod job_view;
 pub mod plan;
 mod printer;
 mod transfers;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 
 pub use self::goal::{Goal, Need};
-use self::local::LocalController;
+use self::job_view::JobView;
 use self::turn::Turn;
 pub(crate) use self::turn::in_turn;
 use super::interrupts::Interrupts;
@@ -38,8 +38,8 @@ pub struct Release {
     pub response: ReleaseResponse,
     /// Whether Ctrl-C and a timeout undo it.
     may_cancel: bool,
-    /// `None`: the leader has the release.
-    local: Option<Box<LocalController>>,
+    /// For a job that belongs to no release.
+    job_view: Option<Box<JobView>>,
 }
 
 impl Release {
@@ -51,23 +51,22 @@ impl Release {
     async fn submit_once(client: &Client, project: &str, request: &ReleaseRequest) -> anyhow::Result<Self> {
         let has_files = request.converted.is_some() || request.compose.is_some();
         let goes_back = !request.no_rollback;
-        let (mut response, local) = match Box::pin(client.submit_release(project, request)).await {
-            Err(error) if error.lacks_releases() => {
-                let mut local = Box::new(LocalController::new(client, project));
-                (Box::pin(local.submit(request.clone())).await?, Some(local))
-            }
-            response => (response?, None),
-        };
+        let mut response = Box::pin(client.submit_release(project, request)).await?;
         // The release of another command only matters if it is deploying the same files.
         let is_own = response.created;
         response.release.take_if(|release| !is_own && (!has_files || release.rollback.is_some()));
-        Ok(Self { project: project.to_owned(), response, may_cancel: is_own && goes_back, local })
+        Ok(Self { project: project.to_owned(), response, may_cancel: is_own && goes_back, job_view: None })
     }
 
     /// A release that was made in another way.
     pub fn existing(release: ProjectRelease) -> Self {
         let project = release.project.clone();
-        Self { project, response: ReleaseResponse { release: Some(release), ..ReleaseResponse::default() }, may_cancel: false, local: None }
+        Self {
+            project,
+            response: ReleaseResponse { release: Some(release), ..ReleaseResponse::default() },
+            may_cancel: false,
+            job_view: None,
+        }
     }
 
     /// Whether it waits for a window, an approval or its sites.
@@ -82,7 +81,7 @@ impl Release {
 
     /// Whether the leader may still undo it.
     pub fn is_observed(&self) -> bool {
-        self.may_cancel && self.local.is_none() && self.record().is_some_and(|release| release.status == ReleaseStatus::Observing)
+        self.may_cancel && self.record().is_some_and(|release| release.status == ReleaseStatus::Observing)
     }
 
     /// Waits for the verdict, and only tells of a rollback. Returns the release if it was undone.
@@ -179,10 +178,6 @@ pub(crate) async fn deploy_request(
     plan::print_notes(&release.response.plan);
     if waits {
         release.reach(session, &Goal::verdict()).await?;
-    } else if release.local.is_some() {
-        // Nobody else would stop the removed jobs, or could follow it later.
-        release.reach(session, &Goal { is_quiet: true, ..Goal::default() }).await?;
-        release.response.release = None;
     }
     Ok(release.response)
 }
@@ -203,6 +198,6 @@ pub async fn dry_run(client: &Client, project: &str, request: ReleaseRequest) ->
 
 /// Prints the progress of a job that belongs to no release, until its containers have started.
 pub async fn until_job_has_started(session: &Session, id: &str, evaluation: String, goal: &Goal) -> anyhow::Result<()> {
-    let local = Some(Box::new(LocalController::of_job(&session.client, id, evaluation)));
-    Release { project: id.to_owned(), response: ReleaseResponse::default(), may_cancel: false, local }.reach(session, goal).await
+    let job_view = Some(Box::new(JobView::new(&session.client, id, evaluation)));
+    Release { project: id.to_owned(), response: ReleaseResponse::default(), may_cancel: false, job_view }.reach(session, goal).await
 }

@@ -89,7 +89,8 @@ impl WatchArgs {
         let (notifier, mut watched) = (Notifier::start(), Vec::new());
         for service in project.services.iter().filter(|service| self.services.is_empty() || self.services.contains(&service.name)) {
             for rule in &service.watch {
-                let (service, tree) = (service.name.clone(), Tree::new(service, rule, &notifier));
+                let tree = Tree::new(service, rule, &notifier)?;
+                let service = service.name.clone();
                 watched.push(Watched {
                     service,
                     rule: rule.clone(),

@@ -6,6 +6,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
+
 use super::notifier::Notifier;
 use super::patterns::Patterns;
 use crate::allocations::channel::Upload;
@@ -37,17 +39,20 @@ pub struct Changes {
 }
 
 impl Tree {
-    pub fn new(service: &Service, rule: &WatchRule, notifier: &Notifier) -> Self {
+    pub fn new(service: &Service, rule: &WatchRule, notifier: &Notifier) -> anyhow::Result<Self> {
         let (mut ignored, mut included) = (Patterns::default(), Patterns::default());
         if let Some(context) = service.build.as_ref().map(|build| Path::new(&build.context)) {
-            let text = pannier_util::text_file::read_lossy(context.join(".dockerignore")).unwrap_or_default();
-            ignored.add(context, &mut text.lines());
+            let file = context.join(".dockerignore");
+            if file.exists() {
+                let text = pannier_util::text_file::read_lossy(&file).with_context(|| format!("cannot read {}", file.display()))?;
+                ignored.add(context, &mut text.lines()).with_context(|| file.display().to_string())?;
+            }
         }
-        ignored.add(&rule.path, &mut rule.ignore.iter().map(String::as_str).chain(ALWAYS_IGNORED));
-        included.add(&rule.path, &mut rule.include.iter().map(String::as_str));
+        ignored.add(&rule.path, &mut rule.ignore.iter().map(String::as_str).chain(ALWAYS_IGNORED))?;
+        included.add(&rule.path, &mut rule.include.iter().map(String::as_str))?;
         let mut tree = Self { root: rule.path.clone(), ignored, included, stamps: BTreeMap::new() };
         tree.scan(notifier);
-        tree
+        Ok(tree)
     }
 
     /// The changes since the last scan.

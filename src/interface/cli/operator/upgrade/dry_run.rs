@@ -49,10 +49,10 @@ mod tests {
     use super::super::affected::JobTrait;
     use super::super::features::Feature;
     use super::super::members;
-    use super::super::steps::Release;
     use super::*;
     use pannier_client::ClientOptions;
     use pannier_client::loopback::{FakeResponse, agent};
+    use pannier_util::version::Release;
 
     async fn steps_with(response_for: fn(&str) -> FakeResponse) -> Vec<Step> {
         let (address, _) = agent(response_for).await;
@@ -86,7 +86,7 @@ mod tests {
     async fn a_node_that_is_down_adds_the_steps_of_its_release() {
         let steps = steps_with(|path| match path {
             "/v1/nodes" => (200, vec![r#"[{"ID": "n", "Status": "down", "PannierVersion": "0.16.0"}]"#]),
-            "/v1/node/n" => (200, vec![r#"{"ID": "n", "Meta": {"site": "shop-17"}}"#]),
+            "/v1/sites" => (200, vec![r#"[{"Name": "shop-17"}]"#]),
             "/v1/volumes" => (200, vec![r#"[{"ID": "v", "Standby": {}}]"#]),
             _ => empty_cluster(path),
         })
@@ -126,17 +126,6 @@ mod tests {
         assert_eq!(affected(Feature::OfJobs(JobTrait::ReadOnlyVolume)), None);
         assert_eq!(affected(Feature::GeneratedPassword).as_deref(), Some("shop/db"));
         assert_eq!(affected(Feature::PublicIssuer).as_deref(), Some("ci"));
-    }
-
-    #[tokio::test]
-    async fn projects_are_found_without_their_route() {
-        let steps = steps_with(|path| match path {
-            "/v1/projects" => (404, vec!["not found"]),
-            "/v1/jobs" => (200, vec![r#"[{"ID": "shop", "Meta": {"compose_project": "shop"}}]"#]),
-            _ => empty_cluster(path),
-        })
-        .await;
-        assert_eq!(steps::features(&steps), BTreeSet::from([Feature::Compose]));
     }
 
     #[tokio::test]

@@ -1,13 +1,9 @@
-//! Finds out whether a cluster uses a feature on which steps of an upgrade depend. The servers run an earlier release, so only the
-//! routes of those releases can tell.
-
-use futures_util::future::try_join_all;
+//! Finds out whether a cluster uses a feature on which steps of an upgrade depend. The servers run the previous release, so only its
+//! routes can tell.
 
 use super::affected::{self, JobTrait};
 use pannier_client::{Client, ClientError, VolumeQuery};
 use pannier_model::Job;
-use pannier_model::fleet::SITE_KEY;
-use pannier_model::project::PROJECT_KEY;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
@@ -84,26 +80,13 @@ async fn has_standby(client: &Client) -> Result<bool, ClientError> {
 }
 
 async fn has_project(client: &Client) -> Result<bool, ClientError> {
-    match client.projects().await {
-        // Servers before 0.17 lack this route. The list of jobs can be much longer, because it includes the runs.
-        Err(ClientError::Status { code: 404 | 501, .. }) => {
-            Ok(client.jobs_with_meta().await?.iter().any(|job| job.meta.contains_key(PROJECT_KEY)))
-        }
-        projects => Ok(!projects?.is_empty()),
-    }
+    Ok(!client.projects().await?.is_empty())
 }
 
 async fn has_source(client: &Client) -> Result<bool, ClientError> {
-    match client.sources().await {
-        // Servers without this route cannot have a source.
-        Err(ClientError::Status { code: 404 | 501, .. }) => Ok(false),
-        sources => Ok(!sources?.is_empty()),
-    }
+    Ok(!client.sources().await?.is_empty())
 }
 
-/// Servers before 0.18 have no list of sites, and their list of nodes lacks the metadata.
 async fn has_site(client: &Client) -> Result<bool, ClientError> {
-    let listed = client.list_nodes("").await?;
-    let nodes = try_join_all(listed.iter().map(|node| client.node(&node.id))).await?;
-    Ok(nodes.iter().any(|node| node.meta.get(SITE_KEY).is_some_and(|site| !site.is_empty())))
+    Ok(!client.list_sites().await?.is_empty())
 }

@@ -39,7 +39,7 @@ pub async fn until_done(
     let mut is_complete = true;
     while !open.is_empty() {
         sleep(POLL_INTERVAL).await;
-        let upgrades = match pending::list(client).await {
+        let upgrades = match client.agent_upgrades().await {
             Ok(listed) => listed.upgrades,
             Err(error) if error.is_transient() && active_at.elapsed() < patience => continue,
             Err(error) => bail!("{error}. The servers go on; see `pannier operator upgrade -status`"),

@@ -6,11 +6,11 @@ use std::fmt;
 use anyhow::bail;
 use futures_util::future::{join_all, try_join_all};
 
-use super::steps::Release;
 use crate::wait::servers::await_health;
 use pannier_client::{Client, ClientError};
 use pannier_model::fleet::SITE_KEY;
 use pannier_model::metered_link;
+use pannier_util::version::Release;
 use pannier_wire::KnownError;
 use pannier_wire::types::program::AgentProgram;
 use pannier_wire::types::status::NodeStatus;
@@ -93,6 +93,32 @@ pub struct RolledBack {
     pub reason: String,
 }
 
+/// Fails if a server is older than the previous release, because it could not work beside an upgraded one.
+pub async fn require_recent_servers(client: &Client) -> anyhow::Result<()> {
+    for server in await_health(client).await?.servers {
+        // `all` reports a server that does not answer.
+        let Ok(program) = ask_for_program(|| client.agent_program("server_id", &server.id)).await else { continue };
+        if let Some(release) = release_of(&program)
+            && release < Release::PREVIOUS
+        {
+            bail!("server {} runs pannier {release}. {}", server.name, way_from_older_release());
+        }
+    }
+    Ok(())
+}
+
+pub fn way_from_older_release() -> String {
+    let previous = Release::PREVIOUS;
+    format!(
+        "This version upgrades only clusters of {previous} or later, so nothing was changed. Get pannier {previous}, upgrade the servers \
+         with its command, and then run this one again; see `pannier docs upgrades`"
+    )
+}
+
+fn release_of(program: &AgentProgram) -> Option<Release> {
+    Release::parse(&program.version).map(|release| release.max(FIRST_WITH_PROGRAM))
+}
+
 /// Returns the followers, then the leader, then the nodes. An agent that is server and node counts as a server.
 /// `holds` describes the holds by the ids of their nodes.
 pub async fn all(client: &Client, checksum: &str, processor: &str, holds: &BTreeMap<String, String>) -> anyhow::Result<Vec<Member>> {
@@ -121,7 +147,7 @@ pub async fn all(client: &Client, checksum: &str, processor: &str, holds: &BTree
             let program = ask_for_program(|| client.agent_program(by, id)).await;
             own_node = program.as_ref().map(|program| program.node_id.clone()).unwrap_or_default();
             if let Ok(program) = &program {
-                member.release = Release::parse(&program.version).map(|release| release.max(FIRST_WITH_PROGRAM));
+                member.release = release_of(program);
             }
             member.status = member_status(program, checksum, processor);
         }

@@ -51,7 +51,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Nodes with a site or a metered link download the program from the servers, and go on after a lost link. The command waits for them until
 /// they are upgraded or offline.
 ///
-/// The servers upgrade nodes that are away or held as soon as they can. With -stages, they upgrade all nodes, and the command ends before
+/// The servers upgrade nodes that are away or held as soon as they can, and those that register later with an earlier version. With -stages, they upgrade all nodes, and the command ends before
 /// that. Running the command with a program again replaces such a pending upgrade.
 #[derive(Args)]
 #[command(after_help = "\
@@ -74,7 +74,7 @@ pub struct UpgradeArgs {
     /// Upgrade the nodes in the stages and windows of this job, one node of a site at a time
     #[arg(long, value_name = "JOB", requires = "file", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     stages: Option<String>,
-    /// Do not upgrade nodes later that are away or held now
+    /// Do not upgrade nodes later that are away or held now, or that the cluster does not know
     #[arg(long, requires = "file", conflicts_with = "stages")]
     skip_absent: bool,
     /// Show the upgrade that the servers carry out
@@ -150,12 +150,14 @@ impl UpgradeArgs {
         let program = Program::read(file)?;
         let client = self.connection.open()?.client;
         client.may_replace_programs().await.map_err(too_old)?;
-        let earlier = pending::list(&client).await?;
+        members::require_recent_servers(&client).await?;
+        let earlier = client.agent_upgrades().await?;
+        let known_nodes = node_ids(&client).await?;
         let mut members = members::all(&client, &program.checksum, program.processor, &earlier.held_nodes).await?;
         let mut request = self.request(&program, timeout, &members);
         if self.stages.is_some() {
             let trial = AgentUpgradeRequest { dry_run: true, ..request.clone() };
-            client.start_agent_upgrade(&trial).await.map_err(without_stages)?;
+            client.start_agent_upgrade(&trial).await?;
         }
         members.iter().try_for_each(|member| report.member_status(member))?;
 
@@ -190,11 +192,13 @@ impl UpgradeArgs {
                     join_all(nodes.iter().map(|node| upgrade.upgrade_member(node))).await.into_iter().collect::<anyhow::Result<()>>()?;
                 }
             }
-            if !request.nodes.is_empty() {
+            // The stored upgrade also covers the nodes that the cluster has forgotten, so it is needed without any known node.
+            if !self.skip_absent {
+                request.nodes.extend(node_ids(&upgrade.client).await?.difference(&known_nodes).cloned());
                 match pending::start(&upgrade.client, &request, &upgrade.program, &members, &upgrade.report).await {
-                    // After a return to an earlier release, the servers cannot do that.
+                    // All members that were present have the program.
                     Err(error) if self.stages.is_none() && remote.is_empty() => {
-                        note(&format!("{error:#}. Run the command again when the nodes are back"));
+                        note(&format!("{error:#}. Run the command again when such a node is back"));
                     }
                     started => {
                         let started = started?;
@@ -235,16 +239,13 @@ impl UpgradeArgs {
     }
 }
 
-fn too_old(error: ClientError) -> anyhow::Error {
-    if error.is_not_found() {
-        return anyhow::anyhow!("this agent is too old for that: replace its program and restart it; see `pannier docs upgrades`");
-    }
-    error.into()
+async fn node_ids(client: &Client) -> Result<BTreeSet<String>, ClientError> {
+    Ok(client.list_nodes("").await?.into_iter().map(|node| node.id).collect())
 }
 
-fn without_stages(error: ClientError) -> anyhow::Error {
-    if matches!(error, ClientError::Status { code: 404 | 501, .. }) {
-        return anyhow::anyhow!("the servers are too old for -stages: run the command without it");
+fn too_old(error: ClientError) -> anyhow::Error {
+    if error.is_not_found() {
+        return anyhow::anyhow!("this agent runs the first release of pannier. {}", members::way_from_older_release());
     }
     error.into()
 }

@@ -10,19 +10,11 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{print, show};
 use crate::style::Style;
 use crate::table::{Pairs, Table};
-use pannier_client::{Client, ClientError};
-use pannier_wire::types::agent_upgrade::{AgentUpgrade, AgentUpgradeChange, AgentUpgradeRequest, AgentUpgrades, NodeUpgrade};
+use pannier_client::Client;
+use pannier_wire::types::agent_upgrade::{AgentUpgrade, AgentUpgradeChange, AgentUpgradeRequest, NodeUpgrade};
 use pannier_wire::types::status::{AgentUpgradeStatus, NodeUpgradeStatus};
 
 const NONE: &str = "The servers have no upgrade of nodes";
-
-/// Servers of earlier releases have neither upgrades nor holds.
-pub async fn list(client: &Client) -> Result<AgentUpgrades, ClientError> {
-    match client.agent_upgrades().await {
-        Err(ClientError::Status { code: 404 | 501, .. }) => Ok(AgentUpgrades::default()),
-        listed => listed,
-    }
-}
 
 /// Cancels the upgrade for the same processor. If the servers get another program, those for other processors are outdated, too.
 pub async fn cancel_outdated(
@@ -49,17 +41,17 @@ pub async fn start(
     members: &[Member],
     report: &Report,
 ) -> anyhow::Result<AgentUpgrade> {
-    let upgrade = client.start_agent_upgrade(request).await.context("the servers cannot take over the upgrade of the remaining nodes")?;
+    let upgrade = client.start_agent_upgrade(request).await.context("the servers cannot take over the upgrade of absent nodes")?;
     let is_over = |status: &NodeUpgradeStatus| matches!(status, NodeUpgradeStatus::Upgraded | NodeUpgradeStatus::Skipped);
     let remaining = upgrade.nodes.iter().filter(|node| !is_over(&node.status)).count();
-    if remaining == 0 {
-        return Ok(upgrade);
-    }
     for server in members.iter().filter(|member| member.kind != Kind::Node) {
         if !matches!(server.status, MemberStatus::Current | MemberStatus::Pending) {
             let kept = client.keep_program(&server.id, program.content.clone(), &program.checksum).await;
             kept.with_context(|| format!("{server} has no copy of the program, which it needs when it leads; run the command again"))?;
         }
+    }
+    if remaining == 0 {
+        return Ok(upgrade);
     }
     let nodes = if remaining == 1 { "the remaining node".to_owned() } else { format!("the remaining {remaining} nodes") };
     report.summary("pending", &format!("the servers will upgrade {nodes}; see `pannier operator upgrade -status`"))?;
@@ -67,7 +59,7 @@ pub async fn start(
 }
 
 pub async fn status(session: &Session, json: bool) -> Outcome {
-    let upgrades = list(&session.client).await?.upgrades;
+    let upgrades = session.client.agent_upgrades().await?.upgrades;
     show(json, &upgrades, || {
         let texts: Vec<String> = upgrades.iter().map(|upgrade| describe(upgrade, session.style)).collect();
         if texts.is_empty() { NONE.to_owned() } else { texts.join("\n\n") }
@@ -76,7 +68,7 @@ pub async fn status(session: &Session, json: bool) -> Outcome {
 }
 
 pub async fn cancel(client: &Client, report: &Report) -> Outcome {
-    let upgrades = list(client).await?.upgrades;
+    let upgrades = client.agent_upgrades().await?.upgrades;
     if !report.json && upgrades.iter().all(|upgrade| upgrade.status != AgentUpgradeStatus::Running) {
         print("No upgrade is pending")?;
     }
@@ -85,7 +77,7 @@ pub async fn cancel(client: &Client, report: &Report) -> Outcome {
 }
 
 pub async fn change(session: &Session, wanted: AgentUpgradeChange, json: bool) -> Outcome {
-    let mut upgrades = list(&session.client).await?.upgrades;
+    let mut upgrades = session.client.agent_upgrades().await?.upgrades;
     upgrades.retain(|upgrade| upgrade.status == AgentUpgradeStatus::Running);
     if upgrades.is_empty() {
         bail!("no upgrade is pending; start one with `pannier operator upgrade -stages JOB FILE`");
@@ -111,6 +103,9 @@ fn describe(upgrade: &AgentUpgrade, style: Style) -> String {
     pairs.add_some("Description", &upgrade.status_description);
     pairs.add_some("Stage", &upgrade.stage);
     pairs.add_some("Windows", if upgrade.skip_windows { "skipped" } else { "" });
+    if upgrade.nodes.is_empty() {
+        return pairs.render(style);
+    }
     let mut table = Table::new(["Node", "Site", "Stage", "Status", "Description"]);
     for node in &upgrade.nodes {
         table.row([&*node.name, &*node.site, &*node.stage, node.status.as_str(), &*node.status_description].map(Into::into));

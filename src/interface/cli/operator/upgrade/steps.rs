@@ -4,29 +4,11 @@
 //! such as `**Compose:**` limits it to the clusters that use this feature.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde::Serialize;
 
 use super::features::Feature;
-
-/// A version of pannier, by its second number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Release(pub u32);
-
-impl Release {
-    /// Reads a text such as `0.17` or `0.17.0+1a2b3c4`.
-    pub fn parse(version: &str) -> Option<Self> {
-        let second_number = version.strip_prefix("0.")?.split('.').next()?;
-        second_number.parse().ok().map(Self)
-    }
-}
-
-impl fmt::Display for Release {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "0.{}", self.0)
-    }
-}
+use pannier_util::version::Release;
 
 /// When a step must be taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -146,7 +128,7 @@ mod tests {
     fn a_cluster_needs_the_steps_of_its_release_and_of_later_ones() {
         let releases: BTreeSet<u32> = since(Release(16)).iter().map(|step| step.release.0).collect();
         assert_eq!(releases, BTreeSet::from([16, 17, 18]));
-        assert!(since(Release::parse(pannier_util::version::VERSION).unwrap()).is_empty());
+        assert!(since(Release::current()).is_empty());
     }
 
     #[test]

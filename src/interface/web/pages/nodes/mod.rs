@@ -139,6 +139,7 @@ pub fn status(node: &Node) -> Markup {
     components::state(match node.status {
         NodeStatus::Ready if node.is_suspect => "suspect",
         NodeStatus::Ready if node.drain.is_some() => "draining",
+        NodeStatus::Ready if node.is_outdated() => "outdated",
         NodeStatus::Ready if !node.is_placeable() => "ineligible",
         status => status.name(),
     })

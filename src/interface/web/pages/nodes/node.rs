@@ -124,7 +124,7 @@ fn notice(node: &Node, remaining: usize) -> Markup {
                 @else { (remaining) @if remaining == 1 { " instance is" } @else { " instances are" } " still running." }
                 @if let Some(force_at) = drain.force_at { " Remaining instances are stopped " (components::future_time(force_at)) "." }
             }))
-        } @else if remaining == 0 && !node.is_placeable() && !nodes::is_silent(node) {
+        } @else if remaining == 0 && !node.is_in_service() && !nodes::is_silent(node) {
             (card(Severity::Over, "The node can be shut down", html! { "Nothing is running here, and nothing new is placed." }))
         }
     }

@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use self::changes::Changes;
 use self::live::Purpose;
@@ -43,7 +44,6 @@ use pannier_model::AllocId;
 use pannier_model::log_settings::REQUESTS_NAMESPACE;
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::blocking;
-use pannier_util::cancellation::{CancelOnDrop, Cancellation};
 use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
@@ -201,8 +201,8 @@ impl Logs {
     async fn search_for(&self, purpose: Purpose, query: Query) -> Result<Page, LogsError> {
         let permit = Arc::clone(&self.state().searches).acquire_owned().await;
         let logs = self.clone();
-        let waiting = CancelOnDrop::default();
-        let cancellation = waiting.cancellation();
+        let cancellation = CancellationToken::new();
+        let _waiting = cancellation.clone().drop_guard();
         let search = move || {
             let _permit = permit;
             logs.search_now(purpose, query, &cancellation)
@@ -210,7 +210,7 @@ impl Logs {
         blocking::run(search).await?
     }
 
-    fn search_now(&self, purpose: Purpose, mut query: Query, cancellation: &Cancellation) -> Result<Page, LogsError> {
+    fn search_now(&self, purpose: Purpose, mut query: Query, cancellation: &CancellationToken) -> Result<Page, LogsError> {
         if query.follows {
             let settled = Key::of_time(Timestamp::now() - SETTLED_AFTER);
             query.before = Some(query.before.take().map_or(settled.clone(), |before| before.min(settled)));
@@ -229,7 +229,7 @@ impl Logs {
     }
 
     /// The tasks' files come first. What moves from them to the archive meanwhile is then found twice, and not missed.
-    fn search_once(&self, purpose: Purpose, query: &Query, cancellation: &Cancellation) -> Result<(Page, bool), PatternError> {
+    fn search_once(&self, purpose: Purpose, query: &Query, cancellation: &CancellationToken) -> Result<(Page, bool), PatternError> {
         let mut search = Search::new(query, Matcher::new(query)?).until(cancellation.clone());
         let mut offered = Vec::new();
         for view in self.runners.ids().into_iter().filter_map(|id| self.runners.view(id)) {

@@ -102,7 +102,7 @@ pub async fn fetch(shared: &Shared, previous: AllocId, task: &str, dirs: &AllocD
     let (incoming, volumes) = (dirs.incoming(), kept_root::volumes(dirs.root()));
     let failed = |reason: String| FetchError::Failed { previous, reason };
     incoming.remove().map_err(|error| failed(error.to_string()))?;
-    remote_disk::receive(shared, stream, &incoming, RULES).await.map_err(failed)?;
+    remote_disk::receive(stream, &incoming, RULES).await.map_err(failed)?;
     // A predecessor without `keep_volumes` sends other directories.
     let received = fs::read_dir(incoming.root().join(task)).into_iter().flatten().flatten();
     let is_volume = |entry: &fs::DirEntry| {

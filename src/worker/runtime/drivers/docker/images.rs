@@ -41,13 +41,8 @@ const MIN_FREE: u64 = 10;
 
 /// The credentials that the cluster keeps for registries.
 pub trait StoredLogins: Send + Sync + 'static {
-    /// The error says why the servers cannot tell now.
-    fn find<'a>(&'a self, namespace: &'a str, registry: &'a str) -> BoxFuture<'a, Result<Option<Credentials>, String>>;
-
-    /// All logins that apply to an image, in the order in which they are tried.
-    fn find_all<'a>(&'a self, namespace: &'a str, image: &'a Reference) -> BoxFuture<'a, Result<Vec<Credentials>, String>> {
-        Box::pin(async move { self.find(namespace, image.registry()).await.map(Vec::from_iter) })
-    }
+    /// All logins that apply to an image, in the order in which they are tried. The error says why the servers cannot tell now.
+    fn find_all<'a>(&'a self, namespace: &'a str, image: &'a Reference) -> BoxFuture<'a, Result<Vec<Credentials>, String>>;
 }
 
 /// What the servers know about the namespaces of this node's tasks.

@@ -8,13 +8,13 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use tokio_util::sync::CancellationToken;
 
 use super::directory::Directory;
 use super::disk::DiskError;
 use super::files::{Files, OpenFile};
 use super::{qcow2, sparse};
 use crate::machine::guest::OVERLAY;
-use pannier_util::cancellation::Cancellation;
 use pannier_util::sync::lock;
 
 /// The file beside the overlay that describes its image.
@@ -66,7 +66,7 @@ pub fn chain(image: &OpenFile, files: &mut Files<'_>) -> io::Result<Vec<File>> {
 }
 
 /// Removes an overlay that was made for another image than `chain` at `path`, and records this image. Returns whether it removed one.
-pub fn discard_if_stale(dir: &Directory<'_>, path: &Path, chain: &[File], cancellation: &Cancellation) -> Result<bool, DiskError> {
+pub fn discard_if_stale(dir: &Directory<'_>, path: &Path, chain: &[File], cancellation: &CancellationToken) -> Result<bool, DiskError> {
     let recorded: Option<Fingerprint> = dir.read(RECORD)?;
     let current = fingerprint(chain, recorded.as_ref(), cancellation)?;
     let mut is_stale = false;
@@ -88,7 +88,7 @@ pub fn discard_if_stale(dir: &Directory<'_>, path: &Path, chain: &[File], cancel
     Ok(is_stale)
 }
 
-fn fingerprint(chain: &[File], recorded: Option<&Fingerprint>, cancellation: &Cancellation) -> io::Result<Fingerprint> {
+fn fingerprint(chain: &[File], recorded: Option<&Fingerprint>, cancellation: &CancellationToken) -> io::Result<Fingerprint> {
     let mut stamps = Vec::new();
     for file in chain {
         let found = file.metadata()?;

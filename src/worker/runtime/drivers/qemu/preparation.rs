@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::directory::Directory;
 use super::disk::{self, DiskError};
@@ -19,7 +20,6 @@ use crate::user;
 use pannier_model::event_kind;
 use pannier_model::machine::{DeclaredDisk, DiskRole, declared_disks};
 use pannier_util::blocking;
-use pannier_util::cancellation::{CancelOnDrop, Cancellation};
 
 /// How long a start waits for another guest to release the disk. That guest may need a minute to shut down.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -31,7 +31,7 @@ struct Preparation {
     settings: Settings,
     allowed: Vec<PathBuf>,
     user: Option<Credentials>,
-    cancellation: Cancellation,
+    cancellation: CancellationToken,
 }
 
 /// What a guest keeps in volumes.
@@ -49,8 +49,9 @@ pub async fn prepare(options: &QemuOptions, context: &TaskContext) -> Result<Pre
     let user = user::resolve(isolated::user(&context.user))?;
     let mut allowed = options.image_paths.clone();
     allowed.push(SHARED_DIR.into());
-    let guard = CancelOnDrop::default();
-    let preparation = Preparation { context: context.clone(), settings, allowed, user, cancellation: guard.cancellation() };
+    let cancellation = CancellationToken::new();
+    let _guard = cancellation.clone().drop_guard();
+    let preparation = Preparation { context: context.clone(), settings, allowed, user, cancellation };
     if let (Some(image), None) = (&preparation.settings.image_path, &preparation.settings.boot_disk) {
         preparation.run("image_path", image, Preparation::overlay).await?;
     }

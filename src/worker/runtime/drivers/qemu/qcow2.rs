@@ -9,9 +9,10 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
+use tokio_util::sync::CancellationToken;
+
 use super::disk::DiskError;
 use super::sparse;
-use pannier_util::cancellation::Cancellation;
 
 pub const FORMAT: &str = "qcow2";
 
@@ -130,7 +131,7 @@ pub fn backing_file(file: &File) -> Option<PathBuf> {
 }
 
 /// Checks the header, and that the tables point into the file. QEMU would read zeros in place of a missing end.
-pub fn check(file: &File, cancellation: &Cancellation) -> Result<(), DiskError> {
+pub fn check(file: &File, cancellation: &CancellationToken) -> Result<(), DiskError> {
     let header = Header::read(file)?;
     if header.has(CORRUPT) {
         return Err(DiskError::Damaged("QEMU has marked it as corrupt"));
@@ -185,7 +186,7 @@ pub fn grow(file: &File, size: u64) -> Result<(), DiskError> {
 }
 
 /// Writes an image for a disk of `size` bytes into an empty file. The disk begins with the content of `raw`.
-pub fn write(target: &File, raw: Option<&File>, size: u64, cancellation: &Cancellation) -> io::Result<()> {
+pub fn write(target: &File, raw: Option<&File>, size: u64, cancellation: &CancellationToken) -> io::Result<()> {
     let mut header = Header([0; HEADER_LENGTH]);
     header.set(MAGIC, SIGNATURE);
     header.set(VERSION, 3);

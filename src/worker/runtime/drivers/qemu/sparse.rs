@@ -6,14 +6,17 @@ use std::os::unix::fs::FileExt as _;
 
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek64};
-
-use pannier_util::cancellation::Cancellation;
+use tokio_util::sync::CancellationToken;
 
 /// The size of a block in bytes.
 pub const BLOCK: u64 = 1 << 16;
 
 /// Calls `visit` with the offset and the content of each block that is not all zeros, in order. The last block may be short.
-pub fn for_each_block(file: &File, cancellation: &Cancellation, mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>) -> io::Result<()> {
+pub fn for_each_block(
+    file: &File,
+    cancellation: &CancellationToken,
+    mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
     let length = file.metadata()?.len();
     let zeros = vec![0_u8; BLOCK as usize];
     let mut buffer = zeros.clone();
@@ -39,7 +42,7 @@ pub fn for_each_block(file: &File, cancellation: &Cancellation, mut visit: impl 
 }
 
 /// Copies a file into an empty one. Zeros become holes.
-pub fn copy(source: &File, target: &File, cancellation: &Cancellation) -> io::Result<()> {
+pub fn copy(source: &File, target: &File, cancellation: &CancellationToken) -> io::Result<()> {
     target.set_len(source.metadata()?.len())?;
     for_each_block(source, cancellation, |offset, block| target.write_all_at(block, offset))
 }

@@ -33,7 +33,6 @@ pub(super) struct Site {
     pub state: State,
     pub seen: Seen,
     pub indispensable: Vec<String>,
-    pub stores_switches: bool,
     pub now: Timestamp,
     /// The newest one.
     pub instance: AllocId,
@@ -119,7 +118,6 @@ impl Site {
             state: initial_state(),
             seen: working_primary(),
             indispensable: Vec::new(),
-            stores_switches: true,
             now: START + 60 * MINUTE,
             instance: AllocId(0),
         };
@@ -214,7 +212,6 @@ impl Site {
             seen: &self.seen.clone().with_old_copy(&self.state, &set, self.now),
             misfits: &misfits,
             indispensable: &self.indispensable,
-            stores_switches: self.stores_switches,
             now: self.now,
         })
     }

@@ -282,20 +282,3 @@ fn a_standby_of_an_earlier_release_only_needs_a_young_copy() {
     register_node(&mut site.state, STANDBY, |node| _ = node.attributes.remove(KEEPER_ATTRIBUTE));
     assert_eq!(site.step(), Some(Step::Begin(TakeoverKind::Planned)));
 }
-
-#[test]
-fn with_a_server_of_an_earlier_release_no_newer_field_is_stored() {
-    let assert_readable = |site: &Site| {
-        let mut older = site.standby().clone();
-        older.drop_newer_fields();
-        assert_eq!(*site.standby(), older);
-    };
-    let mut site = Site { stores_switches: false, ..Site::new() };
-    site.update_status();
-    assert_readable(&site);
-    site.request_switch().unwrap();
-    assert_readable(&site);
-    site.stop_instance();
-    site.promote();
-    assert_readable(&site);
-}

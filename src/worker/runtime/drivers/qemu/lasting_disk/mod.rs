@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 
 use self::lock::Lock;
 use super::directory::Directory;
@@ -28,7 +29,6 @@ use pannier_isolation::plan::MountKind;
 use pannier_model::event_kind;
 use pannier_model::machine::{DeclaredDisk, DiskRole};
 use pannier_util::byte_size::exact_size;
-use pannier_util::cancellation::Cancellation;
 
 const RAW: &str = "raw";
 
@@ -55,7 +55,7 @@ pub struct LastingDisk<'a> {
     size: Option<u64>,
     context: &'a TaskContext,
     settings: &'a Settings,
-    cancellation: &'a Cancellation,
+    cancellation: &'a CancellationToken,
 }
 
 /// Returns the directory and the name of a disk.
@@ -93,7 +93,7 @@ impl<'a> LastingDisk<'a> {
         context: &'a TaskContext,
         settings: &'a Settings,
         user: Option<&'a Credentials>,
-        cancellation: &'a Cancellation,
+        cancellation: &'a CancellationToken,
     ) -> Result<Self, DiskError> {
         let path = Path::new(declared.path);
         let (dir, name) = locate(context, path, user)?;

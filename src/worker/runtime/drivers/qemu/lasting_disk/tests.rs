@@ -39,7 +39,7 @@ impl Volume {
         context.sandbox.disk_owner = owner;
         context.sandbox.volumes.push(MountPlan::bind(self.0.path(), "/data", false));
         let settings = Settings::read(&context.config).unwrap();
-        let cancellation = Cancellation::default();
+        let cancellation = CancellationToken::default();
         let disk = LastingDisk::new(declared_disks(&context.config)[0], &context, &settings, None, &cancellation)?;
         disk.prepare_guest(&mut Files::new(&context, &[]))
     }
@@ -51,7 +51,7 @@ impl Volume {
         context.config = config(&[("image_path", text("/data/image")), ("disk", block)]);
         context.sandbox.volumes.push(MountPlan::bind(self.0.path(), "/data", false));
         let settings = Settings::read(&context.config).unwrap();
-        let cancellation = Cancellation::default();
+        let cancellation = CancellationToken::default();
         let disk = LastingDisk::new(declared_disks(&context.config)[0], &context, &settings, None, &cancellation)?;
         disk.prepare_data(&mut Files::new(&context, &[]))
     }
@@ -75,7 +75,7 @@ fn an_imported_disk_changes_its_owner_only_in_a_managed_volume_and_with_one_link
         context.sandbox.volumes.push(MountPlan::bind(volume.0.path(), "/data", false));
         context.sandbox.managed_volumes = managed_volumes;
         let settings = Settings::read(&context.config).unwrap();
-        let cancellation = Cancellation::default();
+        let cancellation = CancellationToken::default();
         let disk = LastingDisk::new(declared_disks(&context.config)[0], &context, &settings, Some(&user), &cancellation).unwrap();
         disk.prepare_guest(&mut Files::new(&context, &[]))
     };

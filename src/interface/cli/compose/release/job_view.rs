@@ -1,34 +1,43 @@
-//! Builds the planner's view of a project from the routes for jobs. It has the versions that this command has seen.
+//! Follows a job that belongs to no release, such as that of `compose run`: builds the planner's view of it from the routes for jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 
-use crate::compose::deployed::{self, DeployedProject};
+use crate::compose::deployed;
 use crate::compose::service_state::{self, Health, State, States, task};
 use crate::progress::{evaluation_ended, is_unplaced};
+use crate::wait::changes::Changes;
 use crate::wait::retry;
 use pannier_client::{Client, ClientError, VolumeQuery};
 use pannier_model::actor::ActorKind;
 use pannier_model::fleet::StageState;
-use pannier_model::{AllocId, DeploymentStatus, Job, JobKey, Text, event_kind};
+use pannier_model::{DeploymentStatus, Job, JobKey, Text, event_kind};
 use pannier_releases::{Check, Container, ContainerState, Deployed, DeployedJob, Rollout, Route, Unplaced};
-use pannier_util::clock::Timestamp;
+use pannier_util::clock::{SteadyClock, Timestamp};
+use pannier_wire::project;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::deployment::{Deployment, DeploymentState};
 use pannier_wire::types::job::JobSummary;
 use pannier_wire::types::job_fields::JobDocument;
+use pannier_wire::types::project::ProjectStatus;
 use pannier_wire::types::status::{self, DesiredStatus, StepState};
 use pannier_wire::types::volume::HostVolume;
 
-pub struct View {
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub struct JobView {
     client: Client,
-    pub deployed: Deployed,
-    pub rows: BTreeMap<AllocId, AllocationListStub>,
-    /// The jobs, each with the evaluation of its last write. That is empty if there is none.
-    watched: BTreeMap<String, String>,
+    clock: SteadyClock,
+    /// Its key is that of the job.
+    deployed: Deployed,
+    /// The evaluation of the job's last write. It is empty if there is none.
+    evaluation: String,
     states: States,
+    /// `None` if the next status is due at once.
+    changes: Option<Changes>,
 }
 
 /// The responses about one job.
@@ -41,35 +50,24 @@ struct Responses {
     awaits_standby: bool,
 }
 
-impl View {
-    pub fn new(client: &Client, project: &str) -> Self {
-        let key = JobKey::new(client.namespace().unwrap_or("default"), project);
+impl JobView {
+    pub fn new(client: &Client, job: &str, evaluation: String) -> Self {
+        let key = JobKey::new(client.namespace().unwrap_or("default"), job);
         let deployed = Deployed { key, jobs: Vec::new(), releases: Vec::new(), variables: BTreeMap::new() };
-        Self { client: client.clone(), deployed, rows: BTreeMap::new(), watched: BTreeMap::new(), states: States::default() }
+        Self { client: client.clone(), clock: SteadyClock::start(), deployed, evaluation, states: States::default(), changes: None }
     }
 
-    pub fn watch(&mut self, job: &str, evaluation: String) {
-        self.watched.insert(job.to_owned(), evaluation);
-    }
-
-    /// Finds the jobs of the project. What has happened so far counts as long ago.
-    pub async fn load(&mut self) -> anyhow::Result<()> {
-        let project = DeployedProject::find(&self.client, &self.deployed.key.id).await?;
-        project.jobs.iter().for_each(|job| self.watch(&job.id, String::new()));
-        Box::pin(self.refresh(Timestamp::default())).await
-    }
-
-    /// Changes get the time `now`, because the clocks of the nodes may differ from this one.
-    pub async fn refresh(&mut self, now: Timestamp) -> anyhow::Result<()> {
-        let mut jobs = Vec::new();
-        for (id, evaluation) in &self.watched {
-            let Some(responses) = retry(|| Box::pin(self.fetch(id, evaluation))).await? else { continue };
-            let job = responses.to_job(self.deployed.job(id), now)?;
-            self.rows.extend(job.containers.iter().zip(responses.rows).map(|(container, (row, _))| (container.id, row)));
-            jobs.push(job);
+    /// Waits a moment for a change. Changes get the time of this machine, because the clocks of the nodes may differ from it.
+    pub async fn next_status(&mut self) -> anyhow::Result<ProjectStatus> {
+        let id = self.deployed.key.id.clone();
+        match &mut self.changes {
+            Some(changes) => changes.pause(&self.client, &id).await,
+            None => self.changes = Some(Changes::new(POLL_INTERVAL)),
         }
-        self.deployed.jobs = jobs;
-        Ok(())
+        let responses = retry(|| Box::pin(self.fetch(&id, &self.evaluation))).await?;
+        let job = responses.map(|responses| responses.to_job(self.deployed.job(&id), self.clock.now())).transpose()?;
+        self.deployed.jobs = Vec::from_iter(job);
+        Ok(project::status(&self.deployed))
     }
 
     async fn fetch(&self, id: &str, evaluation: &str) -> Result<Option<Responses>, ClientError> {
@@ -132,12 +130,7 @@ impl Responses {
 
     fn model(&self) -> anyhow::Result<Job> {
         let document = &self.job;
-        let follows_failure = |row: &Deployment| row.job_version + 1 == document.version && row.status == status::DeploymentStatus::Failed;
-        let is_revert = match &document.submitter {
-            Some(submitter) => submitter.kind == ActorKind::AutoRevert.name(),
-            // Early releases of the servers name no submitter.
-            None => self.deployments.iter().any(follows_failure),
-        };
+        let is_revert = document.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert.name());
         Ok(Job {
             stop: document.stop,
             version: document.version,

@@ -1,5 +1,4 @@
-//! Restarts allocations from the command line: a site's only instances of a system job, and all that the servers are too old to restart.
-//! Servers before 0.17 cannot store a restart, and those before 0.18 cannot limit it to some nodes.
+//! Restarts a site's only instances of a system job from the command line. No budget applies to them, so the leader has no part in that.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use super::{OnError, RestartArgs, batch_size};
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
 use crate::jobs::task_errors;
-use crate::output::{note, print};
+use crate::output::print;
 use crate::progress::short;
 use crate::{follow, stdin};
 use pannier_client::Client;
@@ -29,12 +28,6 @@ const WAIT: Duration = Duration::from_secs(30);
 
 impl RestartArgs {
     pub(super) async fn restart_each(&self, session: &Session, id: &str) -> Outcome {
-        if self.detach || self.json {
-            bail!("-detach and -json need pannier 0.17 on all servers: upgrade them, or leave the flag out");
-        }
-        if !self.place.is_given() {
-            note("A server is older than 0.17 or does not answer, so this command restarts the allocations itself. Keep it running.");
-        }
         let pause = self.pause()?;
         let mut rows = session.client.job_allocations(id, false).await?;
         let chosen = self.place.keep_reachable(&session.client, &mut rows).await?;
