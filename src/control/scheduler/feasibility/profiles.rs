@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::profile::GroupProfile;
-use super::requirements::{affinities, constraints, host_networks};
+use super::requirements::{affinities, constraints, host_networks, implied_constraints};
 use crate::packing::Classes;
 use pannier_model::{Affinity, Constraint, DeviceRequest, Job, TaskGroup, Text};
 
@@ -24,6 +24,7 @@ pub struct Signature {
     datacenters: Vec<Text>,
     drivers: Vec<Text>,
     constraints: Vec<Constraint>,
+    implied_constraints: Vec<Constraint>,
     affinities: Vec<Affinity>,
     /// Each with the name of the task that asks for it.
     devices: Vec<(Text, DeviceRequest)>,
@@ -75,6 +76,7 @@ impl Signature {
             datacenters: job.datacenters.clone(),
             drivers: group.tasks.iter().map(|task| task.driver.clone()).collect(),
             constraints: constraints(job, group).cloned().collect(),
+            implied_constraints: implied_constraints(group).collect(),
             affinities: affinities(job, group).cloned().collect(),
             devices: devices(group).map(|(task, requested)| (task.clone(), requested.clone())).collect(),
             volumes: group.volumes.values().map(|asked| (asked.source.clone(), asked.read_only, asked.per_alloc)).collect(),
@@ -93,6 +95,7 @@ impl Signature {
             datacenters,
             drivers,
             constraints: own_constraints,
+            implied_constraints: own_implied,
             affinities: own_affinities,
             devices: own_devices,
             volumes: own_volumes,
@@ -104,6 +107,7 @@ impl Signature {
             && *datacenters == job.datacenters
             && drivers.iter().eq(group.tasks.iter().map(|task| &task.driver))
             && own_constraints.iter().eq(constraints(job, group))
+            && implied_constraints(group).eq(own_implied.iter().cloned())
             && own_affinities.iter().eq(affinities(job, group))
             && own_devices.iter().map(|(task, requested)| (task, requested)).eq(devices(group))
             && own_volumes.iter().map(|(source, read_only, per_alloc)| (source, *read_only, *per_alloc)).eq(volumes)
@@ -122,6 +126,18 @@ mod tests {
     use super::*;
     use crate::packing::Fleet;
     use crate::testing::{constraint, group, job, node, port};
+
+    #[test]
+    fn a_group_on_a_bridge_has_a_profile_of_its_own() {
+        let mut fleet = Fleet::default();
+        fleet.set(&Arc::new(node(1)), &[]);
+        let mut profiles = Profiles::default();
+        let on_host = job("one", 1);
+        let mut on_bridge = group("other", 1);
+        on_bridge.networks = vec![pannier_model::Network { mode: pannier_model::NetworkMode::Bridge, ..Default::default() }];
+        let first = profiles.get(&on_host, &on_host.groups[0], false, fleet.classes());
+        assert!(!Arc::ptr_eq(&first, &profiles.get(&on_host, &on_bridge, false, fleet.classes())));
+    }
 
     #[test]
     fn groups_that_demand_the_same_share_a_profile_until_the_nodes_are_others() {

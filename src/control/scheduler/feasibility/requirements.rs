@@ -52,8 +52,8 @@ pub struct Requirements {
 impl Requirements {
     pub fn of(job: &Job, group: &TaskGroup, needs_network: bool) -> Self {
         let of_nodes = constraints(job, group).filter(|constraint| neighbours::parse(&constraint.left).is_none());
-        let of_guests = group.tasks.iter().filter_map(Task::lan_constraint).map(|constraint| Check::from(&constraint));
-        let (node_checks, class_checks) = of_nodes.map(Check::from).chain(bridge(group)).chain(of_guests).partition(Check::is_node_unique);
+        let implied = implied_constraints(group).map(|constraint| Check::from(&constraint));
+        let (node_checks, class_checks) = of_nodes.map(Check::from).chain(implied).partition(Check::is_node_unique);
         let liked = affinities(job, group).filter(|affinity| neighbours::parse(&affinity.left).is_none());
         let weighted = liked.map(|affinity| (Check::from(affinity), i64::from(affinity.weight)));
         let nearby_affinities: Vec<_> = affinities(job, group)
@@ -202,11 +202,11 @@ impl Requirements {
     }
 }
 
-/// A group with a bridge network needs a node that can make one.
-fn bridge(group: &TaskGroup) -> Option<Check> {
-    let is_needed = group.networks.iter().any(|network| network.mode == NetworkMode::Bridge);
-    let constraint = Constraint { left: "${attr.network.bridge}".into(), operand: Operand::IsSet, right: "".into() };
-    is_needed.then(|| Check::from(&constraint))
+/// A group with a bridge network needs a node that can make one, and a guest on a LAN needs a node with that LAN's bridge.
+pub fn implied_constraints(group: &TaskGroup) -> impl Iterator<Item = Constraint> {
+    let needs_bridge = group.networks.iter().any(|network| network.mode == NetworkMode::Bridge);
+    let bridge = needs_bridge.then(|| Constraint { left: "${attr.network.bridge}".into(), operand: Operand::IsSet, right: "".into() });
+    bridge.into_iter().chain(group.tasks.iter().filter_map(Task::lan_constraint))
 }
 
 /// The constraints of the job, the group and its tasks.
