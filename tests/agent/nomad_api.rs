@@ -149,12 +149,6 @@ fn a_secret_is_read_by_its_token_and_by_its_creator() {
     }
     assert!(!agent.cli_ok(&["acl", "token", "self", "-token", secret]).contains(secret));
     assert!(!agent.cli_ok(&["acl", "token", "info", "-json", "-token", &operator, accessor]).contains(secret));
-    for (release, is_shown) in [("0.7.0", false), ("0.8.0", true), ("0.10.0", true)] {
-        for path in ["/v1/acl/token/self", path.as_str()] {
-            let reply = agent.cli_ok(&["operator", "api", "-token", secret, "-H", &format!("User-Agent: pannier/{release}"), path]);
-            assert_eq!(reply.contains(secret), is_shown, "{release} {path}");
-        }
-    }
     assert!(!agent.log().contains(secret));
 
     // A wrong name must not look like a revoked machine to pannier's command.

@@ -225,12 +225,6 @@ fn only_members_get_in_and_each_gets_only_its_own() {
     assert_eq!(rpc(&cluster, "/http/v1/jobs"), "403", "a node's users need the token too");
     assert_eq!(rpc(&cluster, "/v1/node/heartbeat"), "400", "this is its own, but no heartbeat");
 
-    let own = cluster.node_id("c1").parse().expect("an id");
-    for (node, expected) in [(pannier::model::NodeId(7), "403"), (own, "200")] {
-        let asked = pannier::codec::encode(&pannier::rpc::Message((node, 0u64))).expect("encoded");
-        let response = rpc_with(&cluster, "/v1/node/assignments", pannier::rpc::PROTOCOL, Some(&asked));
-        assert_eq!(response, expected, "a node reads what concerns it, and nothing else");
-    }
     assert_eq!(rpc_with(&cluster, "/v1/cluster/servers", "0", None), "400", "another version of the protocol");
 
     // Where a task runs, its actions need no token, like the other commands for what runs there.
@@ -241,6 +235,14 @@ fn only_members_get_in_and_each_gets_only_its_own() {
     cluster.wait("the task to run", |cluster| cluster.running("polite").len() == 1);
     assert_eq!(cluster.cli("c1", &["job", "action", "-job", "polite", "greet"]).trim(), "hello");
     assert!(cluster.cli("c1", &["server", "members"]).contains("s1.global"));
+
+    // curl names no format level, so it counts as an outdated node, which gets assignments only while it has an allocation.
+    let own = cluster.node_id("c1").parse().expect("an id");
+    for (node, expected) in [(pannier::model::NodeId(7), "403"), (own, "200")] {
+        let asked = pannier::codec::encode(&pannier::rpc::Message((node, 0u64))).expect("encoded");
+        let response = rpc_with(&cluster, "/v1/node/assignments", pannier::rpc::PROTOCOL, Some(&asked));
+        assert_eq!(response, expected, "a node reads what concerns it, and nothing else");
+    }
 
     // Removes the node permanently.
     let node = cluster.node_id("c1");

@@ -190,6 +190,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.refresh_channel();
+        self.refuse_if_outdated(option.soft_ttl()).await?;
         let unreachable = |error: RpcError| Unreachable::from_string(format!("server {}: {error}", self.id));
         let length = snapshot.snapshot.length().map_err(|error| unreachable(RpcError::Failed(error.to_string())))?;
         let body = snapshot_body(&vote, snapshot.snapshot).map_err(unreachable)?;

@@ -112,7 +112,7 @@ fn a_box_that_the_cluster_has_forgotten_gets_the_upgrade_when_it_returns() {
 }
 
 #[test]
-fn an_outdated_node_keeps_its_tasks_and_gets_nothing_but_the_upgrade() {
+fn an_outdated_node_keeps_its_tasks_and_gets_no_new_ones_until_its_upgrade() {
     let Some(mut cluster) = Cluster::new("outdated", &["s1", "c1", "c2"]) else { return };
     let Some(programs) = Programs::with_release() else { return };
     let tasks = programs.start_old_cluster(&mut cluster);
@@ -125,12 +125,16 @@ fn an_outdated_node_keeps_its_tasks_and_gets_nothing_but_the_upgrade() {
     cluster.run_job("later", 1);
     cluster.wait("the verdict on the new job", |cluster| cluster.cli("s1", &["job", "status", "later"]).contains("outdated"));
     assert_eq!(current_tasks(&cluster), tasks);
+    cluster.cli("s1", &["job", "stop", "-detach", "second"]);
+    cluster.wait("the known node to obey the stop", |cluster| cluster.running("second").is_empty());
+    let before = cluster.agent("c1").task_pids();
+    assert!(!before.is_empty() && before.len() < tasks[0].len(), "{before:?}");
 
     cluster.cli("s1", &programs.upgrade_command());
     assert!(NODES.iter().all(|node| programs.is_upgraded(node)));
-    cluster.verify(&[], &[("first", 2), ("second", 2), ("later", 1)]);
+    cluster.verify(&[], &[("first", 2), ("later", 1)]);
     let kept = cluster.agent("c1").task_pids();
-    assert!(tasks[0].iter().all(|task| kept.contains(task)), "the tasks of the known node were adopted");
+    assert!(before.iter().all(|task| kept.contains(task)), "the tasks of the known node were adopted");
     assert!(!has_condition(&cluster, "node-outdated"));
 }
 

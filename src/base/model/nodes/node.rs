@@ -139,7 +139,7 @@ impl Node {
         Release::parse(self.attributes.get(VERSION_ATTRIBUTE)?)
     }
 
-    /// Whether its agent is older than the previous release. Such a node keeps its tasks, and gets nothing but the upgrade.
+    /// Whether its agent is older than the previous release. Such a node keeps its tasks, and gets no new ones.
     pub fn is_outdated(&self) -> bool {
         self.release().is_some_and(|release| release < Release::PREVIOUS)
     }

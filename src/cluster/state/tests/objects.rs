@@ -90,12 +90,12 @@ fn a_rejected_write_undoes_the_earlier_writes_of_its_command() {
 }
 
 #[test]
-fn namespaces_and_node_pools_are_written_with_their_released_commands() {
+fn the_released_commands_of_namespaces_and_node_pools_keep_their_bytes() {
     let commands: [(&str, Command); 4] = [
-        ("upsert-namespace", Write::put(Namespace::sample()).into()),
-        ("delete-namespace", Write::<Namespace>::delete("team".into()).into()),
-        ("upsert-node-pool", Write::put(NodePool::sample()).into()),
-        ("delete-node-pool", Write::<NodePool>::delete("gpu".into()).into()),
+        ("upsert-namespace", Command::UpsertNamespace { namespace: Box::new(Namespace::sample()) }),
+        ("delete-namespace", Command::DeleteNamespace { name: "team".into() }),
+        ("upsert-node-pool", Command::UpsertNodePool { pool: Box::new(NodePool::sample()) }),
+        ("delete-node-pool", Command::DeleteNodePool { name: "gpu".into() }),
     ];
     for (name, command) in commands {
         let request = Request { id: 11, command };

@@ -63,7 +63,7 @@ fn nothing_is_counted_without_namespaces() {
 fn only_the_use_of_quotas_and_pool_rules_needs_the_new_level() {
     let level = |command: Command| (level_of::<Request>(&encode(&Request { id: 1, command: command.clone() }).unwrap()).unwrap(), command);
     let plain = Namespace { name: "team".into(), ..Namespace::default() };
-    assert_eq!(level(Write::put(plain.clone()).into()).0, 2);
+    assert_eq!(level(Write::put(plain.clone()).into()).0, 4);
     let mut with_pools = plain.clone();
     with_pools.node_pools.allowed = Some(Vec::new());
     for command in [Write::put(Namespace { quota: Some("q".into()), ..plain }).into(), Write::put(with_pools).into()] {

@@ -120,7 +120,7 @@ fn node_outdated(state: &State, node: &Node) -> Condition {
     } else {
         ("you upgrade it", "pannier operator upgrade FILE")
     };
-    let cause = format!("its tasks go on, but no new work, change or stop reaches it until {way_out}");
+    let cause = format!("its tasks go on, but it gets no new work, logins of registries or routes until {way_out}");
     condition(ConditionKind::NodeOutdated, Subject::Node(node.id), &node.name, &title, &cause, &[command.to_owned()])
 }
 

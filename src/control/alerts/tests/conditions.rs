@@ -294,7 +294,7 @@ fn a_renewal_that_would_hide_a_wildcard_alerts_at_once() {
 }
 
 #[test]
-fn a_failed_upgrade_of_the_nodes_is_a_condition_that_earlier_servers_can_store() {
+fn a_failed_upgrade_of_the_nodes_is_a_condition_that_the_previous_release_can_store() {
     use pannier_model::agent_upgrade::{AgentUpgrade, UpgradeStatus, UpgradeStep, UpgradeTarget};
     let mut state = cluster(&[]);
     let target = UpgradeTarget::new(&fixtures::node(1), 0, UpgradeStep::Failed);
@@ -303,7 +303,7 @@ fn a_failed_upgrade_of_the_nodes_is_a_condition_that_earlier_servers_can_store()
     assert!(found(&state, 1).is_empty(), "its stage tolerates the failure");
     state.must(Write::put(AgentUpgrade { status: UpgradeStatus::Failed, ..upgrade }).into());
     assert_eq!(found(&state, 1), ["deployment-failed"]);
-    assert_eq!(Conditions::list(&state, &Observations::default(), at(1)).level(), Some(1));
+    assert_eq!(Conditions::list(&state, &Observations::default(), at(1)).level(), Some(18));
 }
 
 #[test]

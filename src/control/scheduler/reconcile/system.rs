@@ -120,6 +120,10 @@ fn follows_removed_group(context: &Context<'_>, place: &Instance) -> bool {
     context.job.stable && place.spec.is_none() && context.view.allocations_on_node(node).iter().any(is_removed)
 }
 
+fn takes_work(context: &Context<'_>, allocation: &Allocation) -> bool {
+    context.node(allocation.node_id).is_some_and(|node| node.is_placeable())
+}
+
 fn gate(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Gate {
     context.node_steps.map_or(Gate::Open, |steps| steps.gate(group, node))
 }
@@ -205,6 +209,12 @@ impl Nodes {
             AllocationState::Live | AllocationState::Returning | AllocationState::Failed(_) => {
                 match comparison.difference(&allocation.job, group) {
                     difference if context.postpones(allocation, group, difference, placeability, changes) => {
+                        changes.keep.extend((!allocation.is_client_terminal()).then(|| Arc::clone(allocation)));
+                    }
+                    // Its replacement could not be placed, and would hold up the other nodes. It follows when the node takes work again.
+                    Difference::Destructive if context.job.job_type == JobType::System && !takes_work(context, allocation) => {
+                        changes.away.insert(allocation.id);
+                        changes.counts.ignore += 1;
                         changes.keep.extend((!allocation.is_client_terminal()).then(|| Arc::clone(allocation)));
                     }
                     Difference::Destructive => self.outdated.push(Arc::clone(allocation)),

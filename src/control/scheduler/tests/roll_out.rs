@@ -282,6 +282,20 @@ fn system_jobs_run_once_on_every_node_that_fits() {
 }
 
 #[test]
+fn a_node_that_takes_no_work_does_not_hold_up_the_update_of_a_system_job() {
+    for closed in [1, 2] {
+        let mut state = FakeState::new(2);
+        let registered = state.register(Job { job_type: JobType::System, ..job("j", 1) });
+        run(&mut state, &registered);
+        state.edit_node(closed, |node| node.eligibility = pannier_model::Eligibility::Ineligible);
+        let changed = state.register(with_max_parallel(with_env(&registered, "2"), 1));
+        run(&mut state, &changed);
+        assert_eq!(live_versions(&state, &changed), [0, 1]);
+        assert!(blocked(&state).is_empty());
+    }
+}
+
+#[test]
 fn a_dry_run_tells_and_changes_nothing() {
     let mut state = FakeState::new(1);
     let registered = state.register(job("j", 3));

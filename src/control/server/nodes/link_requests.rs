@@ -5,7 +5,6 @@ use hyper::body::Incoming;
 use hyper::{Request, Response};
 
 use super::link::LocalLink;
-use super::outdated;
 use crate::server_disks;
 use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::job_keys::KeyRequest;
@@ -68,7 +67,7 @@ impl LocalLink {
                 let level = pannier_rpc::level_of_caller(&request);
                 let assignments = |(node, after): (NodeId, u64)| async move {
                     may_speak_for(node)?;
-                    let polled = if outdated::is_outdated(level) {
+                    let polled = if self.0.is_left_alone(node, level) {
                         Ok(self.0.withheld_assignments(node, after).await)
                     } else {
                         self.assignments(node, after).await
@@ -82,8 +81,12 @@ impl LocalLink {
                 pannier_rpc::respond(request, 1024, assignments).await
             }
             path::DATA => {
+                let level = pannier_rpc::level_of_caller(&request);
                 let follow = |(node, followed): (NodeId, Followed)| async move {
                     may_speak_for(node)?;
+                    if self.0.is_left_alone(node, level) {
+                        return Ok(Ok(self.0.withheld_data(node).await));
+                    }
                     Ok(self.follow(node, followed).await)
                 };
                 pannier_rpc::respond(request, MAX_MESSAGE_SIZE, follow).await

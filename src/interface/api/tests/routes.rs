@@ -33,8 +33,7 @@ async fn every_listed_route_is_served_and_every_other_method_refused() {
         // Streams never end, so only the head of the response is read.
         let served = world.respond(method_of(route.verb), &path, Body::empty()).await;
         assert_ne!(served.status(), StatusCode::METHOD_NOT_ALLOWED, "{path}");
-        // The fake server lacks the format level of input files.
-        assert_eq!(served.status() == StatusCode::NOT_IMPLEMENTED, path == "/v1/inputs", "{path}");
+        assert_ne!(served.status(), StatusCode::NOT_IMPLEMENTED, "{path}");
         if served.status() == StatusCode::NOT_FOUND {
             let text = axum::body::to_bytes(served.into_body(), 1000).await.unwrap();
             assert!(!text.starts_with(b"no such endpoint"), "{path}");

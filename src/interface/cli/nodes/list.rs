@@ -73,6 +73,9 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
         column("Memory Used", |host| percent(host.memory.used, host.memory.total));
         column("Disk Used", |host| host.alloc_dir_stats.as_ref().map_or_else(|| "-".into(), |disk| percent(disk.used, disk.size)));
     }
+    if !nomad::is_active() && nodes.iter().any(|node| node.pannier_version != nodes[0].pannier_version) {
+        table.column("Version", nodes.iter().map(|node| (&node.pannier_version).into()));
+    }
     let table = if nomad::is_active() { nomad::node::list(table, &nodes, args.verbose) } else { table };
     print(&table.render(session.style))?;
     Ok(Exit::Ok)

@@ -20,9 +20,11 @@ impl Patterns {
     pub fn add(&mut self, base: &Path, lines: &mut dyn Iterator<Item = &str>) -> Result<(), globset::Error> {
         for line in lines.map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let parts: Vec<&str> = line.trim_start_matches('!').split('/').filter(|part| !matches!(*part, "" | ".")).collect();
-            // `.` stands for all of the base. Docker's patterns have no alternatives.
-            let text = if parts.is_empty() { "**".to_owned() } else { parts.join("/").replace('{', "[{]").replace('}', "[}]") };
-            let glob = GlobBuilder::new(&text).literal_separator(true).allow_unclosed_class(true).build()?;
+            // `.` stands for all of the base.
+            let text = if parts.is_empty() { "**".to_owned() } else { without_alternatives(&parts.join("/")) };
+            // The removal of a directory must not be passed on if all of its files are ignored.
+            let text = text.strip_suffix("/**").unwrap_or(&text);
+            let glob = GlobBuilder::new(text).literal_separator(true).allow_unclosed_class(true).build()?;
             self.0.push(Pattern { base: base.to_owned(), glob: GlobSet::new([glob])?, is_exception: line.starts_with('!') });
         }
         Ok(())
@@ -50,6 +52,12 @@ impl Patterns {
     }
 }
 
+/// Escapes the braces, which have no meaning in Docker's patterns.
+fn without_alternatives(pattern: &str) -> String {
+    let unescaped = pattern.replace("\\{", "{").replace("\\}", "}");
+    unescaped.replace('{', "\\{").replace('}', "\\}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,9 +65,9 @@ mod tests {
     #[test]
     fn patterns_mean_what_they_mean_in_dockerignore() {
         let mut patterns = Patterns::default();
-        let text = "# comment\r\n*.md\n!README.md\n./node_modules/\n**/*.py[c-d]\ntemp?\n{a,b}\n";
+        let text = "# comment\r\n*.md\n!README.md\n./node_modules/\n**/*.py[c-d]\ntemp?\n{a,b}\n\\{c\nbuild/**\n";
         patterns.add(Path::new("/p"), &mut text.lines()).unwrap();
-        for path in ["a.md", "node_modules/x/y", "a/b/c.pyc", "c.pyd", "temp1/x", "{a,b}"] {
+        for path in ["a.md", "node_modules/x/y", "a/b/c.pyc", "c.pyd", "temp1/x", "{a,b}", "{c", "build", "build/x"] {
             assert!(patterns.matches(&Path::new("/p").join(path)), "{path}");
         }
         for path in ["README.md", "docs/a.md", "a/node_modules", "c.py", "temp", "a", "/q/a.md"] {
