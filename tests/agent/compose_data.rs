@@ -505,7 +505,7 @@ fn the_updates_of_a_job_leave_the_largest_and_the_newest_volume_and_no_more_than
     let kept_files = || {
         let copies = agent.get("/v1/volumes/copies").as_array().cloned().expect("a list");
         let files = copies.iter().flat_map(|copy| fs::read_dir(copy["Path"].as_str().expect("a path")).into_iter().flatten().flatten());
-        let mut names: Vec<_> = files.map(|file| file.file_name()).collect();
+        let mut names: Vec<_> = files.map(|file| file.file_name()).filter(|name| name != "kept").collect();
         names.sort();
         names
     };

@@ -40,12 +40,19 @@ impl Origin<'_> {
         name.chars().take(MAX_NAME_LENGTH).collect()
     }
 
+    /// Identifies the directory exactly, which the name does not. `None` if all copies stay.
+    fn series(&self) -> Option<String> {
+        self.max_bytes?;
+        Some(format!("{}/{}/{}", self.assignment.allocation.index, self.task.unwrap_or_default(), self.label))
+    }
+
     fn record(&self, id: VolumeId, path: &Path) -> CopyRecord {
         let Assignment { allocation, job } = self.assignment;
         let now = Timestamp::now();
         let volume = Volume {
             status: VolumeStatus::Ready { path: path.to_string_lossy().into(), size: 0 },
             deleted_at: Some(now),
+            parameters: self.series().map(|series| (surplus_copies::SERIES.into(), series.into())).into_iter().collect(),
             creator: Some(VolumeCreator { job: job.key.id.clone(), group: allocation.group.clone(), is_per_node: false }),
             ..Volume::new(id, job.key.namespace.clone(), self.name().into(), allocation.node_id, now)
         };

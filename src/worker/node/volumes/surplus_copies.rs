@@ -12,6 +12,9 @@ use pannier_model::{Volume, VolumeId};
 use pannier_util::clock::Timestamp;
 use pannier_volumes::usage;
 
+/// The parameter of a copy that may be deleted. Its value says which directory of the group it is a copy of.
+pub(super) const SERIES: &str = "series";
+
 /// Small copies would otherwise fill the node's report.
 const MAX_COPIES: usize = 10;
 
@@ -22,7 +25,7 @@ struct LeftCopy {
     bytes: u64,
 }
 
-/// Deletes the surplus among the copies that have the name of the `newest` one. Blocks.
+/// Deletes the surplus among the copies in the series of the `newest` one. Blocks.
 pub(super) fn remove(shared: &Shared, newest: &Volume, max_bytes: u64) -> io::Result<()> {
     // Only the servers know whether a copy has been adopted.
     let Some(work) = shared.volumes.work.borrow().clone() else { return Ok(()) };
@@ -30,8 +33,9 @@ pub(super) fn remove(shared: &Shared, newest: &Volume, max_bytes: u64) -> io::Re
     let mut copies = Vec::new();
     for id in store.volumes().into_iter().filter(|id| work.volume(*id).is_none()) {
         let Some(CopyRecord { volume, copied_at: Some(set_aside_at), .. }) = shared.volumes.records.get((id, 0)) else { continue };
-        let is_same_directory = volume.namespace == newest.namespace && volume.name == newest.name && volume.creator == newest.creator;
-        if is_same_directory
+        let is_of_same_group = volume.namespace == newest.namespace && volume.creator == newest.creator;
+        if is_of_same_group
+            && volume.parameters.get(SERIES) == newest.parameters.get(SERIES)
             && volume.is_deleted()
             && let Some(bytes) = usage::measure(&store.path(id, 0))
         {
