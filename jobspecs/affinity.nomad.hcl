@@ -15,7 +15,7 @@ job "affinity" {
 
   group "work" {
     task "sleep" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sleep"

@@ -14,7 +14,7 @@ job "artifacts" {
         hook    = "prestart"
         sidecar = true
       }
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "python3"
         args    = ["-m", "http.server", "--bind", "127.0.0.1", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_files}"]
@@ -33,7 +33,7 @@ job "artifacts" {
     }
 
     task "run" {
-      driver = "raw_exec"
+      driver = "exec"
 
       # An archive would be unpacked into the destination.
       artifact {

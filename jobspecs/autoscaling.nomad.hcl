@@ -14,7 +14,7 @@ job "autoscaling" {
     }
 
     task "work" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

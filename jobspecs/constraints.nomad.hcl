@@ -1,4 +1,13 @@
 # Where instances may run, and where they should.
+#
+#   pannier job run -var count=4 constraints.nomad.hcl    # needs four nodes
+
+variable "count" {
+  description = "Each instance needs a node of its own."
+  type        = number
+  default     = 1
+}
+
 job "constraints" {
   # Globs over the nodes' datacenters.
   datacenters = ["dc*"]
@@ -16,7 +25,7 @@ job "constraints" {
   }
 
   group "api" {
-    count = 4
+    count = var.count
 
     # No two instances on one node.
     constraint {
@@ -44,7 +53,7 @@ job "constraints" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sleep"
         args    = ["infinity"]

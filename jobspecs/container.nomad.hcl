@@ -38,9 +38,8 @@ job "container" {
       }
 
       resources {
-        cpu        = 100
-        memory     = 64
-        memory_max = 128
+        cpu    = 100
+        memory = 64
       }
     }
   }

@@ -1,7 +1,7 @@
 # A graphics card with enough memory, the newer the better; and many small workers that share cards.
 #
-# Nodes find NVIDIA cards by themselves once their kernel driver is loaded. Everything else, and attributes such as the memory, the
-# operator lists in the agent's configuration:
+# The job waits until a node has such a card. Nodes find NVIDIA cards by themselves once their kernel driver is loaded. List other
+# devices, and attributes such as the memory, in the agent's configuration:
 #
 #   client {
 #     device "nvidia/gpu/A100" {
@@ -19,7 +19,7 @@ job "device" {
 
   group "train" {
     task "train" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/usr/bin/nvidia-smi"
@@ -53,7 +53,7 @@ job "device" {
     count = 4
 
     task "infer" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/usr/bin/env"

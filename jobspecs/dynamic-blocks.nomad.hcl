@@ -4,7 +4,7 @@ variable "ports" {
   type = map(number)
 
   default = {
-    http    = 8080
+    http    = 8090
     metrics = 9090
   }
 
@@ -28,7 +28,7 @@ job "dynamic-blocks" {
         labels   = [port.key]
 
         content {
-          to = port.value
+          static = port.value
         }
       }
     }
@@ -45,7 +45,7 @@ job "dynamic-blocks" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sleep"

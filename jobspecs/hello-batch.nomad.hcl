@@ -5,7 +5,7 @@ job "hello-batch" {
 
   group "once" {
     task "print" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

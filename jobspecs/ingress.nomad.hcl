@@ -1,5 +1,8 @@
 # A site behind the ingress. `pannier ingress list` shows its addresses. A change of VERSION replaces the instances one by one, and no
 # request fails. See `pannier docs ingress`.
+#
+# The ingress is on in a dev agent. Elsewhere, install the node with `pannier install -ingress`, or add `ingress { enabled = true }` to
+# its configuration.
 
 job "ingress" {
   group "web" {
@@ -33,7 +36,7 @@ job "ingress" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
       env {
         VERSION = "1"
@@ -46,7 +49,7 @@ job "ingress" {
 
       config {
         command = "python3"
-        args    = ["-m", "http.server", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_http}"]
+        args    = ["-m", "http.server", "--bind", "${NOMAD_IP_http}", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_http}"]
       }
 
       resources {

@@ -8,7 +8,7 @@ job "lifecycle" {
       lifecycle {
         hook = "prestart"
       }
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
         args    = ["-c", "echo prepared > $NOMAD_ALLOC_DIR/data/input"]
@@ -25,7 +25,7 @@ job "lifecycle" {
         hook    = "prestart"
         sidecar = true
       }
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
         args    = ["-c", "while :; do date; sleep 1; done"]
@@ -37,7 +37,7 @@ job "lifecycle" {
     }
 
     task "main" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
         args    = ["-c", "cat $NOMAD_ALLOC_DIR/data/input; sleep 3"]
@@ -53,7 +53,7 @@ job "lifecycle" {
       lifecycle {
         hook = "poststop"
       }
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
         args    = ["-c", "rm -f $NOMAD_ALLOC_DIR/data/input"]

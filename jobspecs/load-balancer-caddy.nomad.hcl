@@ -1,4 +1,8 @@
 # Caddy in front of the instances of `web-service`: its list of servers follows them, without a restart.
+#
+#   pannier job run web-service.nomad.hcl
+#   pannier job run load-balancer-caddy.nomad.hcl
+#   pannier service info load-balancer-caddy    # its address, with port 8082
 
 variable "image" {
   type    = string

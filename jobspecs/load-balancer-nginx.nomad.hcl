@@ -1,4 +1,8 @@
 # nginx in front of the instances of `web-service`: its list of servers follows them, without a restart.
+#
+#   pannier job run web-service.nomad.hcl
+#   pannier job run load-balancer-nginx.nomad.hcl
+#   pannier service info load-balancer-nginx    # its address, with port 8081
 
 variable "image" {
   type    = string

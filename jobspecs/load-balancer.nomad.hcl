@@ -1,4 +1,8 @@
 # HAProxy in front of the instances of `web-service`: its list of servers follows them, without a restart.
+#
+#   pannier job run web-service.nomad.hcl
+#   pannier job run load-balancer.nomad.hcl
+#   pannier service info load-balancer    # its address, with port 8080
 
 variable "image" {
   type    = string

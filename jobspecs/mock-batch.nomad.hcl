@@ -1,4 +1,10 @@
 # Fifty instances that only pretend to work: for watching the scheduler.
+#
+# The driver is on in a dev agent. Elsewhere, add this to the node's configuration:
+#
+#   plugin "mock_driver" {
+#     config { enabled = true }
+#   }
 job "mock-batch" {
   type     = "batch"
   priority = 30

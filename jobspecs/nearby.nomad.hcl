@@ -5,12 +5,13 @@
 # Conditions are asked when an instance is placed, or its job updated. One that must hold whoever comes second belongs into both jobs.
 job "nearby" {
   group "api" {
-    count = 3
+    count = 2
 
-    # Only where the cache runs, too: on the same node.
-    constraint {
+    # Preferably on a node where the cache runs. As a `constraint`, it would make the job wait for the cache.
+    affinity {
       attribute = "${job.cache}"
       operator  = "is_set"
+      weight    = 100
     }
 
     # Not on a rack where the batch job runs.
@@ -19,9 +20,9 @@ job "nearby" {
       operator  = "is_not_set"
     }
 
-    # At most two instances of this job on each rack.
+    # At most two instances of this job on each node. `${job.nearby.meta.rack}` would count those of the rack.
     constraint {
-      attribute = "${job.nearby.meta.rack}"
+      attribute = "${job.nearby}"
       operator  = "<"
       value     = "2"
     }
@@ -34,11 +35,11 @@ job "nearby" {
     }
 
     task "api" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sleep"
-        args    = ["600"]
+        args    = ["infinity"]
       }
     }
   }

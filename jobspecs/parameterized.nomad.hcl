@@ -15,7 +15,7 @@ job "parameterized" {
 
   group "work" {
     task "greet" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

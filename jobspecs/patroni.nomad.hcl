@@ -119,7 +119,7 @@ job "patroni" {
       template {
         destination = "secrets/passwords.sql"
         change_mode = "script"
-        data        = <<-EOF
+        data = <<-EOF
           select not pg_is_in_recovery() as is_primary \gset
           \if :is_primary
           set synchronous_commit = local;
@@ -142,7 +142,7 @@ job "patroni" {
         destination   = "secrets/patroni.yml"
         change_mode   = "signal"
         change_signal = "SIGHUP"
-        data          = <<-EOF
+        data = <<-EOF
           scope: postgres
           name: pg{{ env "NOMAD_ALLOC_INDEX" }}
           consul:

@@ -10,7 +10,7 @@ job "periodic" {
 
   # A task without a group is a group of one.
   task "report" {
-    driver = "raw_exec"
+    driver = "exec"
     config {
       command = "/bin/sh"
       args    = ["-c", "date"]

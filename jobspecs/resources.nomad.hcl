@@ -7,21 +7,23 @@ job "resources" {
 
     # A share of compute, in MHz; what others leave idle may be used too.
     task "shared" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sleep"
         args    = ["infinity"]
       }
       resources {
-        cpu        = 200
-        memory     = 64
-        memory_max = 128 # after: pannier operator scheduler set-config -memory-oversubscription
+        cpu    = 200
+        memory = 64
+
+        # After `pannier operator scheduler set-config -memory-oversubscription`, this lets it use memory that is free:
+        # memory_max = 128
       }
     }
 
     # A core for itself.
     task "exclusive" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sleep"
         args    = ["infinity"]

@@ -1,4 +1,5 @@
-# What happens when a task fails: restarted on its node first, then placed elsewhere.
+# What happens when a task fails: restarted on its node first, then placed elsewhere. This one fails every ten seconds, and
+# `pannier job status restarts` shows the attempts.
 job "restarts" {
   group "flaky" {
     # On the node: three tries within a minute, two seconds apart, then the allocation has failed.
@@ -19,11 +20,15 @@ job "restarts" {
       max_delay      = "5m"
     }
 
+    update {
+      min_healthy_time = "2s"
+    }
+
     task "coin" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
-        args    = ["-c", "sleep 5; exit 1"]
+        args    = ["-c", "sleep 10; echo failing on purpose >&2; exit 1"]
       }
       resources {
         cpu    = 50

@@ -41,7 +41,7 @@ job "rolling-update" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
         args    = ["-c", "echo version $VERSION; ${var.command}"]

@@ -1,5 +1,8 @@
 # A site that has no instance after 30 s without a request. The next request starts one, and waits for it. `pannier ingress list` shows
 # the address, and `pannier job scaling-events scale-to-zero` each change of the count. See `pannier docs scale-to-zero`.
+#
+# The ingress is on in a dev agent. Elsewhere, install the node with `pannier install -ingress`, or add `ingress { enabled = true }` to
+# its configuration.
 
 job "scale-to-zero" {
   group "web" {
@@ -38,7 +41,7 @@ job "scale-to-zero" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
       template {
         destination = "local/index.html"
@@ -47,7 +50,7 @@ job "scale-to-zero" {
 
       config {
         command = "python3"
-        args    = ["-m", "http.server", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_http}"]
+        args    = ["-m", "http.server", "--bind", "${NOMAD_IP_http}", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_http}"]
       }
 
       resources {

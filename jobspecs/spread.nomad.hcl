@@ -21,7 +21,7 @@ job "spread" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sleep"

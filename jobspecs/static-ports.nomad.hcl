@@ -24,14 +24,14 @@ job "static-ports" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sh"
-        args    = ["-c", "python3 -m http.server $NOMAD_PORT_admin & exec python3 -m http.server $NOMAD_PORT_http"]
+        args    = ["-c", "cd $NOMAD_TASK_DIR; python3 -m http.server $NOMAD_PORT_admin & exec python3 -m http.server $NOMAD_PORT_http"]
       }
       resources {
         cpu    = 50
-        memory = 32
+        memory = 64
       }
     }
   }

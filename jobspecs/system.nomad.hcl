@@ -30,7 +30,7 @@ job "system" {
     }
 
     task "heartbeat" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -7,11 +7,11 @@ job "templates" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
-        args    = ["-c", "cat local/server.conf; echo level $LEVEL; sleep infinity"]
+        args    = ["-c", "trap 'cat local/server.conf' HUP; cat local/server.conf; echo level $LEVEL; while :; do sleep 1; done"]
       }
 
       # Braces of the template are none of HCL's: only `${...}` is.

@@ -48,7 +48,7 @@ job "variables" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

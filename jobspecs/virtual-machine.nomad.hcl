@@ -4,7 +4,9 @@
 #
 # An agent that does not run with -dev also needs the directory in its configuration:
 #
-#   plugin "qemu" { config { image_paths = ["/srv/guests"] } }
+#   plugin "qemu" {
+#     config { image_paths = ["/srv/guests"] }
+#   }
 
 variable "guest" {
   description = "A directory with the files kernel and initrd."

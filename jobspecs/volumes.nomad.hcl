@@ -1,5 +1,9 @@
 # A directory of the node that outlives the allocation, mounted into the task.
-# The node's configuration names the volume: client { host_volume "postgres" { path = "/srv/postgres" } }
+# The job waits until a node has the directory, and names it in its configuration:
+#
+#   client {
+#     host_volume "postgres" { path = "/srv/postgres" }
+#   }
 
 job "volumes" {
   group "db" {

@@ -30,11 +30,16 @@ job "web-service" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
+
+      template {
+        destination = "local/index.html"
+        data        = "Hello from instance {{ env \"NOMAD_ALLOC_INDEX\" }}\n"
+      }
 
       config {
         command = "python3"
-        args    = ["-m", "http.server", "${NOMAD_PORT_http}"]
+        args    = ["-m", "http.server", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_http}"]
       }
 
       resources {

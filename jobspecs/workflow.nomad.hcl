@@ -6,7 +6,7 @@ job "workflow" {
   # Its output becomes a variable of the later steps.
   group "extract" {
     task "extract" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
@@ -23,7 +23,7 @@ job "workflow" {
     depends_on "extract" {}
 
     task "convert" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
@@ -36,7 +36,7 @@ job "workflow" {
     depends_on "convert" {}
 
     task "load" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
@@ -52,7 +52,7 @@ job "workflow" {
     }
 
     task "clean" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

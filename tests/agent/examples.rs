@@ -1,19 +1,28 @@
-//! Runs the examples in `jobspecs/` with the command line. Each must run if everything that it uses is available.
+//! Runs the examples in `jobspecs/` and those of `job init` as they are, on a dev agent and on one with default settings.
 
 use std::fs;
 use std::path::Path;
 
+use pannier::util::skipped::skipped;
 use pannier_kit::TestAgent;
+use pannier_kit::is_root;
 use serde_json::Value;
 
-/// Examples that a single machine without a GPU can only run partially: the number of instances that run, and the scheduler's reason for
-/// the others.
-const NEEDS_MORE: [(&str, usize, &str); 3] =
-    [("constraints", 1, "distinct_hosts"), ("device", 0, "device nvidia/gpu"), ("nearby", 0, "${job.cache}")];
+/// Examples that show something which an operator has to provide, with the words in which `job plan` names it.
+const NEEDS_OPERATOR: [(&str, &str); 4] =
+    [("postgres", "pannier var put"), ("device", "device nvidia/gpu"), ("patroni", "consul"), ("volumes", "volume postgres")];
 
-/// These examples refer to a registry or another host on the internet, which tests must not use. They are only validated here.
-/// `containers.rs` runs the ones with containers, with its own images, and the tests of clusters run Patroni.
-const NEEDS_INTERNET: [&str; 11] = [
+/// The same for features that only a dev agent has on.
+const NEEDS_FEATURE: [(&str, &str); 4] = [
+    ("ingress", "ingress { enabled = true }"),
+    ("scale-to-zero", "ingress { enabled = true }"),
+    ("cluster-network", "pannier network enable"),
+    ("mock-batch", "driver.mock_driver"),
+];
+
+/// These examples use a registry or a guest, so they are only planned here. `containers.rs` and the tests of guests run such examples with
+/// their own images.
+const NEEDS_IMAGE: [&str; 8] = [
     "bridge-sidecar",
     "cloud-image",
     "cluster-network",
@@ -21,54 +30,73 @@ const NEEDS_INTERNET: [&str; 11] = [
     "load-balancer",
     "load-balancer-caddy",
     "load-balancer-nginx",
-    "patroni",
-    "postgres",
     "virtual-machine",
-    "volumes",
 ];
 
 #[test]
-fn every_example_runs_or_says_what_is_missing() {
-    let agent = TestAgent::start();
-    let mut paths: Vec<String> = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("jobspecs"))
-        .expect("the examples")
-        .map(|entry| entry.expect("an entry").path().to_str().expect("UTF-8").to_owned())
-        .filter(|path| path.ends_with(".hcl"))
-        .collect();
-    paths.sort();
-    let (mut not_yet, mut checked) = (Vec::new(), 0);
-    let total = paths.len();
-    for path in paths {
-        let output = agent.cli(&["job", "validate", &path]);
-        let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+fn every_example_runs_on_a_dev_agent() {
+    try_all(&TestAgent::start(), &[]);
+}
+
+#[test]
+fn every_example_runs_on_an_agent_with_default_settings() {
+    if !is_root() {
+        return skipped("root, which the `exec` driver needs");
+    }
+    try_all(&TestAgent::start_persistent("server { enabled = true }\nclient { enabled = true }"), &NEEDS_FEATURE);
+}
+
+fn try_all(agent: &TestAgent, features_that_are_off: &[(&str, &str)]) {
+    agent.wait("the node", || agent.get("/v1/nodes")[0]["Status"] == "ready");
+    for path in files(agent) {
         let name = path.rsplit('/').next().unwrap_or_default().trim_end_matches(".nomad.hcl");
-        if NEEDS_INTERNET.contains(&name) {
-            assert!(output.status.success() || said.contains("no driver"), "{path}: {said}");
-            checked += 1;
-        } else if output.status.success() {
-            run(&agent, &path);
-        } else {
-            assert!(output.status.success() || said.contains("no driver"), "{path}: {said}");
-            not_yet.push(name.to_owned());
+        agent.cli_ok(&["fmt", "-check", &path]);
+        let plan = agent.cli(&["job", "plan", &path]);
+        let said = format!("{}{}", String::from_utf8_lossy(&plan.stdout), String::from_utf8_lossy(&plan.stderr));
+        if let Some((_, missing)) = NEEDS_OPERATOR.iter().chain(features_that_are_off).find(|(example, _)| *example == name) {
+            assert!(said.contains(missing), "{name}: {said}");
+            continue;
+        }
+        assert!(matches!(plan.status.code(), Some(0 | 1)) && !said.contains("arning"), "{name}: {said}");
+        if !NEEDS_IMAGE.contains(&name) {
+            run(agent, &path);
         }
     }
-    let ran = total - not_yet.len() - checked;
-    eprintln!("{ran} of {total} examples ran, {checked} were checked; what the others use does not exist yet: {}", not_yet.join(", "));
-    assert!(ran >= 18, "{not_yet:?}");
+}
+
+fn files(agent: &TestAgent) -> Vec<String> {
+    let written = agent.dir.path().join("examples");
+    fs::create_dir(&written).expect("a directory");
+    let path_of = |name: &str| format!("{}/init-{name}.nomad.hcl", written.display());
+    agent.cli_ok(&["job", "init", &path_of("example")]);
+    for template in agent.cli_ok(&["job", "init", "-list-templates"]).lines() {
+        agent.cli_ok(&["job", "init", "-template", template, &path_of(template)]);
+    }
+    let directories = [Path::new(env!("CARGO_MANIFEST_DIR")).join("jobspecs"), written];
+    let entries = directories.iter().flat_map(|directory| fs::read_dir(directory).expect("the examples"));
+    let paths = entries.map(|entry| entry.expect("an entry").path().to_str().expect("UTF-8").to_owned());
+    let mut paths: Vec<String> = paths.filter(|path| path.ends_with(".hcl")).collect();
+    paths.sort();
+    paths
 }
 
 fn run(agent: &TestAgent, path: &str) {
     let text = agent.cli_ok(&["job", "run", "-output", path]);
     let spec = serde_json::from_str::<Value>(&text).expect("JSON")["Job"].clone();
     let id = spec["ID"].as_str().expect("an id");
-    agent.cli(&["job", "run", "-detach", path]);
-    if let Some((_, places, reason)) = NEEDS_MORE.iter().find(|(name, ..)| *name == id) {
-        agent.wait(&format!("{id} to be explained by {reason}"), || agent.cli_ok(&["job", "explain", id]).contains(reason));
-        settled(agent, id, *places);
-    } else if !spec["ParameterizedJob"].is_null() {
-        let payload = agent.data_dir().join("payload.txt");
+    agent.cli_ok(&["job", "run", "-detach", path]);
+    if !spec["ParameterizedJob"].is_null() {
+        let payload = agent.dir.path().join("payload.txt");
         fs::write(&payload, "a line").expect("the payload is written");
-        agent.cli_ok(&["job", "dispatch", "-detach", "-meta", "NAME=you", id, payload.to_str().expect("UTF-8")]);
+        let required = spec["ParameterizedJob"]["MetaRequired"].as_array().into_iter().flatten();
+        let meta: Vec<String> = required.map(|key| format!("-meta={}=/etc/passwd", key.as_str().expect("a key"))).collect();
+        let mut command = vec!["job", "dispatch", "-detach"];
+        command.extend(meta.iter().map(String::as_str));
+        command.push(id);
+        if spec["ParameterizedJob"]["Payload"] != "forbidden" {
+            command.push(payload.to_str().expect("UTF-8"));
+        }
+        agent.cli_ok(&command);
         settled(agent, &child(agent, id), 1);
     } else if !spec["Periodic"].is_null() {
         agent.cli_ok(&["job", "periodic", "force", id]);

@@ -14,7 +14,7 @@ job "example" {
     }
 
     task "greeter" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

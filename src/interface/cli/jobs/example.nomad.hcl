@@ -23,9 +23,8 @@ job "example" {
     }
 
     task "greeter" {
-      # "raw_exec" runs a program of the node without isolating it. It has to be enabled
-      # on the node; an agent started with -dev does so.
-      driver = "raw_exec"
+      # "exec" runs a program of the node, "docker" a container, and "qemu" a virtual machine.
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -25,12 +25,13 @@ job "nightly" {
       unlimited = false
     }
 
-    task "backup" {
-      driver = "raw_exec"
+    task "report" {
+      driver = "exec"
 
+      # Replace this with your script. The node's files are read-only for it; a `volume` keeps what it writes.
       config {
         command = "/bin/sh"
-        args    = ["-ec", "tar -czf /var/backups/etc.tar.gz /etc"]
+        args    = ["-ec", "echo \"report of $(date)\"; uname -a"]
       }
 
       resources {

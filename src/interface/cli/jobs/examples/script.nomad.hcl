@@ -27,7 +27,7 @@ job "script" {
     }
 
     task "script" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

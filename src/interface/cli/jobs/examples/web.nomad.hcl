@@ -2,6 +2,7 @@
 #
 #   pannier job plan web.nomad.hcl    shows what would happen
 #   pannier job run web.nomad.hcl     makes it happen
+#   pannier service info web          shows the addresses of the instances
 job "web" {
   group "web" {
     count = 2
@@ -15,11 +16,8 @@ job "web" {
     service {
       name = "web"
       port = "http"
-
-      # Clients outside reach it by this name. A public name gets a public certificate; `pannier ingress list` shows the address.
-      ingress {
-        hosts = ["web.localhost"]
-      }
+      # This line gives it a host name with HTTPS, on a dev agent or after `pannier install -ingress`. See `pannier docs ingress`.
+      # ingress { hosts = ["web.localhost"] }
 
       check {
         type     = "http"
@@ -36,13 +34,17 @@ job "web" {
     }
 
     task "server" {
-      driver = "raw_exec"
+      driver = "exec"
 
+      template {
+        destination = "local/index.html"
+        data        = "Hello from instance {{ env \"NOMAD_ALLOC_INDEX\" }}\n"
+      }
+
+      # Replace this with your program. It sees the node's /usr and /etc; an `artifact` block can download it.
       config {
-        # In its place: your program, with the directory that it runs in.
-        command  = "python3"
-        args     = ["-m", "http.server", "${NOMAD_PORT_http}"]
-        work_dir = "/srv"
+        command = "python3"
+        args    = ["-m", "http.server", "--directory", "${NOMAD_TASK_DIR}", "${NOMAD_PORT_http}"]
       }
 
       resources {

@@ -16,12 +16,11 @@ job "worker" {
     }
 
     task "worker" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
-        command  = "/bin/sh"
-        args     = ["-c", "while true; do echo \"looking for work\"; sleep 10; done"]
-        work_dir = "/srv"
+        command = "/bin/sh"
+        args    = ["-c", "while true; do echo \"looking for work\"; sleep 10; done"]
       }
 
       env {
