@@ -43,6 +43,9 @@ impl TaskRuntime {
             .map_err(|error| AgentError::System(format!("the path of this program is not known: {error}")))?;
         let images = config.client.enabled.then(|| Images::new(store_place(data_dir), config.plugin.docker.config.clone()));
         let drivers = drivers::builtin(&drivers_config(config, images.clone()));
+        if config.dev && !nix::unistd::Uid::effective().is_root() {
+            tracing::warn!("without root, `exec` tasks are not isolated, and containers do not run");
+        }
         if drivers.iter().next().is_none() {
             tracing::warn!(
                 "no task driver is on, so this node runs no job: `plugin \"raw_exec\" {{ config {{ enabled = true }} }}` in its configuration changes that"
@@ -91,6 +94,7 @@ fn drivers_config(config: &AgentConfig, images: Option<Arc<Images>>) -> DriversC
         docker: plugin.docker.config.clone(),
         images,
         mock: plugin.mock_driver.config.enabled,
+        may_skip_isolation: config.dev,
         exec: isolation(&plugin.exec.config),
         java: isolation(&plugin.java.config),
         qemu: plugin.qemu.config.clone(),

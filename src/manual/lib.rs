@@ -32,14 +32,15 @@ macro_rules! pages {
 }
 
 pages! {
+    "An operator with job files": "getting-started" "cluster" "placement";
     "A team with a Compose file": "first-site" "releases" "after-first-site";
     "A fleet of sites": "first-fleet" "sites";
     "A script with runs and batches": "first-batch";
-    "For all three": "failures" "troubleshooting";
-    "Setting up": "concepts" "getting-started" "installation" "cluster" "production";
+    "For all of them": "failures" "troubleshooting";
+    "Setting up": "concepts" "installation" "production";
     "Guides": "staging" "postgres-upgrade" "colleagues";
     "Coming from other tools": "from-nomad" "from-docker" "from-kubernetes";
-    "Jobs": "jobs" "compose" "containers" "downloads" "virtual-machines" "variables" "volumes" "standby" "placement" "runs" "workflows";
+    "Jobs": "jobs" "compose" "containers" "downloads" "virtual-machines" "variables" "volumes" "standby" "runs" "workflows";
     "Traffic": "networking" "cluster-network" "ingress" "addresses" "certificates" "ingress-tags";
     "Deployment and scaling": "release-rules" "gitops" "developing" "autoscaling" "scale-to-zero";
     "Operation": "web" "logs" "monitoring" "alerts" "backup" "upgrades" "changelog" "edge" "fleets" "health";

@@ -23,7 +23,7 @@ fn the_short_help_leads_to_the_other_commands() {
     }
     assert!(printed(&["help", "all"]).contains("\n  quota "));
     assert!(printed(&["help", "quota"]).contains("pannier quota status"));
-    assert!(printed(&["completion", "fish"]).contains("quota"));
+    assert!(printed(&["--complete-line", "pannier", "quo"]).starts_with("quota\t"));
     let typo = run(&["qouta"]);
     assert!(String::from_utf8_lossy(&typo.stderr).contains("'quota'"), "{typo:?}");
 }

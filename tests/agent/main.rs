@@ -112,6 +112,7 @@ mod sweeps;
 mod system_calls;
 mod task_directories;
 mod task_files;
+mod terminal;
 mod tied_instances;
 mod var_commands;
 mod variables;

@@ -274,11 +274,19 @@ fn runs_need_the_permissions_of_their_jobs() {
     register_sweep(&agent, "true", "datacenters = [\"nowhere\"]");
     let cancelled = start_batch(&agent, &["1"]);
     agent.put(&format!("/v1/batch/{cancelled}/cancel"), &json!({}));
-    let [dispatcher, reader] = ["dispatch-job", "read-job"].map(|name| {
+    let [dispatcher, reader, registrar] = ["dispatch-job", "read-job", "register-job"].map(|name| {
         let rules = format!("namespace \"default\" {{\n capabilities = [\"{name}\"]\n}}");
         agent.put(&format!("/v1/acl/policy/{name}"), &json!({"Name": name, "Rules": rules}));
         text(&agent.put("/v1/acl/token", &json!({"Policies": [name]}))["SecretID"]).to_owned()
     });
+
+    agent.token = registrar;
+    let process = json!({"Command": ["id"]});
+    for (path, body) in [("/v1/runs", process.clone()), ("/v1/batches", json!({"Runs": [process]}))] {
+        let (status, denial) = post(&agent, "", path, &body);
+        assert!(status == 403 && text(&denial).contains("a run without Image needs use-host-network"), "{denial}");
+        assert!(text(&denial).contains("or an Image"), "{denial}");
+    }
 
     agent.token = dispatcher;
     assert_eq!(post(&agent, "", "/v1/runs", &json!({"Image": "example/shell:1"})).0, 403);

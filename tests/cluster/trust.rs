@@ -73,7 +73,7 @@ fn the_command_line_trusts_the_authority_it_is_given_and_no_other() {
     let (done, text) = run(&members, &[("NOMAD_CACERT", stranger.to_str().expect("UTF-8"))]);
     assert!(!done && text.contains("name the cluster's authority"), "{text}");
     let (done, text) = run(&members, &[]);
-    assert!(!done && text.contains("-ca-cert FILE or NOMAD_CACERT"), "without an authority there is no telling whom it talks to: {text}");
+    assert!(!done && text.contains("-ca-cert FILE or PANNIER_CACERT"), "without an authority there is no telling whom it talks to: {text}");
     let (done, text) = run(&members, &[("NOMAD_CACERT", authority), ("NOMAD_TOKEN", "")]);
     assert!(!done && text.contains("Permission denied"), "{text}");
 

@@ -299,7 +299,7 @@ fn the_keyboard_alone_is_enough() {
     );
     tab_to(&mut browser, "e.innerText === 'broken'");
     enter(&mut browser, "the job", "location.pathname === '/ui/jobs/broken@default'");
-    tab_to(&mut browser, "e.innerText === 'Output'");
+    tab_to(&mut browser, "e.innerText === 'Logs'");
     enter(&mut browser, "its output", "document.querySelector('.lines').innerText.includes('cannot open the database')");
 
     tab_to(&mut browser, "e.innerText === 'Overview'");

@@ -90,6 +90,9 @@ pub async fn join(
             match channel.call::<_, Admission>(JOIN, request.clone(), TIMEOUT).await {
                 Ok(admission) => break 'admitted admission,
                 Err(RpcError::Forbidden(reason)) => return Err(AgentError::Join(reason)),
+                Err(error) if server.ends_with(":4646") => {
+                    tracing::warn!(%error, "cannot join at {server}: 4646 is the port of the HTTP API, and members join at 4647");
+                }
                 Err(error) => tracing::warn!(%error, "cannot join yet, will try again"),
             }
         }

@@ -129,7 +129,7 @@ pub fn install(config: &AgentConfig) -> Result<(LogLines, LogLevelHandle), Strin
         vec![Monitor { lines: lines.clone() }.with_filter(monitor_filter).boxed()];
     let plain = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_target(false);
     let to_stderr: Box<dyn Layer<Registry> + Send + Sync> =
-        if json { plain.json().boxed() } else { plain.with_ansi(io::IsTerminal::is_terminal(&io::stderr())).boxed() };
+        if json { plain.json().boxed() } else { plain.with_ansi(pannier_cli::Stream::Error.has_colour()).boxed() };
     let to_file = config.log_file().map(|settings| {
         let writer = LogWriter::open(&settings).map_err(|error| format!("log_file: {}: {error}", settings.path.display()))?;
         let plain = tracing_subscriber::fmt::layer().with_writer(Mutex::new(writer)).with_target(false).with_ansi(false);

@@ -14,6 +14,7 @@ pub fn usage_of(tasks: BTreeMap<String, TaskResourceUsage>) -> AllocResourceUsag
     for task in tasks.values() {
         let (usage, sum) = (&task.resource_usage, &mut total.resource_usage);
         sum.memory_stats.rss += usage.memory_stats.rss;
+        sum.memory_stats.used += usage.memory_stats.used;
         sum.memory_stats.cache += usage.memory_stats.cache;
         sum.memory_stats.swap += usage.memory_stats.swap;
         sum.memory_stats.usage += usage.memory_stats.usage;
@@ -41,6 +42,7 @@ pub fn resource_usage(before: &TaskStats, stats: &TaskStats, rate: MegaHertz) ->
     ResourceUsage {
         memory_stats: MemoryStats {
             rss: stats.memory_rss,
+            used: stats.memory_used,
             cache: stats.memory_cache,
             swap: stats.memory_swap,
             usage: stats.memory_usage,

@@ -1,14 +1,14 @@
 //! Explains why a job's instances run where they do, and why others have no place (`job explain`). Makes the same decision as `job plan`
 //! and the scheduler loop, for the job as it is registered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::dry_run::simulate;
 use super::{StateView, preempt, volumes};
 pub use pannier_model::job_report::{Explanation, GroupExplanation};
 use pannier_model::plan::NodeScore;
-use pannier_model::{Allocation, EvalStatus, Job, JobKey, JobType, TaskGroup, Text};
+use pannier_model::{Allocation, EvalStatus, Job, JobKey, JobType, Node, NodeId, TaskGroup, Text, fit};
 use pannier_util::clock::Timestamp;
 
 /// Returns `None` if there is no such job.
@@ -30,8 +30,11 @@ pub fn explain(view: &dyn StateView, key: &JobKey, now: Timestamp) -> Option<Exp
     let explain_group = |group: &TaskGroup| {
         let mut allocations = by_group.remove(&group.name).unwrap_or_default();
         allocations.sort_by_key(|allocation| (allocation.index, allocation.id));
+        let first_choices: BTreeSet<NodeId> = allocations.iter().filter_map(|row| Some(row.metrics.scores.first()?.node)).collect();
+        let full = first_choices.into_iter().filter_map(|id| view.node(id)).filter(|node| is_full(view, node, group));
+        let full: BTreeMap<NodeId, Text> = full.map(|node| (node.id, node.name.clone())).collect();
         let explained = |allocation: Arc<Allocation>| {
-            let why = why(view, &job, group, &allocation);
+            let why = why(view, &job, group, &allocation, &full);
             (allocation, why)
         };
         GroupExplanation {
@@ -47,8 +50,13 @@ pub fn explain(view: &dyn StateView, key: &JobKey, now: Timestamp) -> Option<Exp
     Some(Explanation { job, groups, next_attempt })
 }
 
-/// Why the allocation runs on its node, in words. The terms of its score are shown separately.
-fn why(view: &dyn StateView, job: &Job, group: &TaskGroup, allocation: &Allocation) -> String {
+fn is_full(view: &dyn StateView, node: &Node, group: &TaskGroup) -> bool {
+    fit::first_exhausted(node.resources.available(), view.usage_on_node(node).requested, group.requested()).is_some()
+}
+
+/// Why the allocation runs on its node, in words. The terms of its score are shown separately. `full` has the names of the nodes that
+/// were the first choice for an instance, and have no room for another.
+fn why(view: &dyn StateView, job: &Job, group: &TaskGroup, allocation: &Allocation, full: &BTreeMap<NodeId, Text>) -> String {
     let metrics = &allocation.metrics;
     let feasible = metrics.nodes_evaluated.saturating_sub(metrics.nodes_filtered);
     let among = format!("{feasible} node{}", if feasible == 1 { "" } else { "s" });
@@ -70,6 +78,9 @@ fn why(view: &dyn StateView, job: &Job, group: &TaskGroup, allocation: &Allocati
         return format!("where the least had to make way, of {among}");
     }
     // The scores were computed before the first instance was placed.
-    let is_first = metrics.scores.first().is_some_and(|score| score.node == allocation.node_id);
-    if is_first { format!("the best of {among}") } else { format!("the best of {among} after others of its group") }
+    match metrics.scores.first() {
+        Some(first) if first.node == allocation.node_id => format!("the best of {among}"),
+        Some(first) if let Some(name) = full.get(&first.node) => format!("the next best of {among}, because {name} is full"),
+        _ => format!("the best of {among} after others of its group"),
+    }
 }

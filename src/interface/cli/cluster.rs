@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -14,6 +13,7 @@ use crate::output::{print, print_json};
 use crate::stdin;
 use crate::style::{Style, printable};
 use crate::table::{Table, section};
+use crate::terminal::Stream;
 use crate::wait::retry::retry;
 use pannier_wire::types::rebalance::{InstanceMove, Rebalance, RebalanceRequest};
 use pannier_wire::types::status::{MoveStatus, RebalanceStatus};
@@ -123,7 +123,7 @@ impl RebalanceArgs {
 
     /// Asks the user if the run would move groups with one instance. Scripts are not asked.
     async fn declines_interruption(&self, session: &Session) -> anyhow::Result<bool> {
-        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
+        let is_interactive = Stream::Input.is_terminal() && Stream::Error.is_terminal();
         if self.yes || self.dry_run || self.json || !is_interactive {
             return Ok(false);
         }

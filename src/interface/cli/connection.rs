@@ -115,6 +115,7 @@ impl Connection {
     /// # Errors
     /// When the address or the TLS settings are invalid.
     pub fn open(&self) -> anyhow::Result<Session> {
+        super::terminal::set_colour_flags(self.no_color, self.force_color);
         let env = |name: &str| std::env::var(name).ok();
         let mut warnings = Vec::new();
         let context = self.choose_context(&mut warnings)?;
@@ -126,7 +127,7 @@ impl Connection {
             warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
             context.map_or_else(|| client.address().to_string(), |(name, _)| format!("{name} at {}", client.address()))
         });
-        Ok(Session { client, style: Style::detect(self.no_color, self.force_color, env) })
+        Ok(Session { client, style: Style::of_output() })
     }
 
     /// The name of the context that the command uses.

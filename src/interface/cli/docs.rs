@@ -1,6 +1,7 @@
 //! `docs`: the manual.
 
-use std::io::{ErrorKind, IsTerminal as _, Write as _};
+use std::io::{ErrorKind, Write as _};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail};
@@ -8,7 +9,10 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::exit::{Exit, Outcome};
-use super::output::print;
+use super::output::{print, print_verbatim};
+use super::style::Style;
+use super::{man_pages, markdown, wrap};
+use crate::terminal::Stream;
 use pannier_manual::{PAGES, Page};
 
 /// Read the manual
@@ -20,15 +24,22 @@ Examples:
   pannier docs network
   pannier docs jobs | grep -A9 periodic
 
-On a terminal a page goes through $PAGER, or `less`.")]
+On a terminal, a page goes through $PAGER or `less`, and a link shows its page in brackets. A pipe gets the Markdown.")]
 pub struct DocsArgs {
     /// Name of the page, or a part of it; without it, all pages are listed
     #[arg(value_name = "TOPIC")]
     topic: Option<String>,
+    /// Write a man page for each command into this directory, as the packages have them
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "topic")]
+    man: Option<PathBuf>,
 }
 
 impl DocsArgs {
-    pub fn run(self) -> Outcome {
+    pub fn run(self, command: clap::Command) -> Outcome {
+        if let Some(directory) = self.man {
+            man_pages::write(command, &directory).with_context(|| format!("cannot write to {}", directory.display()))?;
+            return Ok(Exit::Ok);
+        }
         let Some(topic) = self.topic else {
             print(&contents())?;
             return Ok(Exit::Ok);
@@ -56,11 +67,11 @@ fn titles(pages: impl IntoIterator<Item = &'static Page>) -> String {
 
 fn entry(name: &str, title: &str) -> String {
     let width = PAGES.iter().map(|page| page.name.len()).max().unwrap_or_default();
-    format!("  {name:width$}  {title}")
+    wrap::after(&format!("  {name:width$}  "), title, Stream::Output.width())
 }
 
 fn show(text: &str) -> anyhow::Result<()> {
-    if std::io::stdout().is_terminal() { show_in_pager(text) } else { Ok(print(text)?) }
+    if Stream::Output.is_terminal() { show_in_pager(&markdown::render(text, Style::of_output())) } else { Ok(print_verbatim(text)?) }
 }
 
 /// Prints `text` directly if there is no pager.
@@ -74,12 +85,12 @@ fn show_in_pager(text: &str) -> anyhow::Result<()> {
         // With these options, `less` exits if the page fits on the screen, and does not clear the screen.
         command.env("LESS", "FRX");
     }
-    let Ok(mut pager) = command.spawn() else { return Ok(print(text)?) };
+    let Ok(mut pager) = command.spawn() else { return Ok(print_verbatim(text)?) };
     let written = pager.stdin.take().map_or(Ok(()), |mut input| input.write_all(text.as_bytes()));
     let status = pager.wait().context("cannot wait for the pager")?;
     match written {
         // The shell exits with these codes if it cannot find or execute the pager.
-        _ if matches!(status.code(), Some(126 | 127)) => Ok(print(text)?),
+        _ if matches!(status.code(), Some(126 | 127)) => Ok(print_verbatim(text)?),
         // A broken pipe only means that the user quit the pager before the end.
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error).context("cannot write to the pager"),
         _ => Ok(()),

@@ -72,6 +72,12 @@ fn parser() -> impl FnMut(&[String]) -> Result<(), clap::Error> {
 }
 
 #[test]
+fn the_readme_is_short_and_shows_the_first_example() {
+    assert!(README.lines().count() < 150);
+    assert!(README.contains(include_str!("../../../jobspecs/hello.nomad.hcl")));
+}
+
+#[test]
 fn jobs_in_the_manual_are_valid() {
     let mut count = 0;
     for (name, text) in texts() {

@@ -1,15 +1,15 @@
 //! `fmt`: job files in the canonical layout.
 
 use std::fmt::Write as _;
-use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{ArgAction, Args};
 
 use super::exit::{Exit, Outcome};
-use super::output::print;
 use crate::jobs::jobspec_input::read_source;
+use crate::output::print_verbatim;
+use crate::terminal::Stream;
 use pannier_jobspec::format::format;
 use pannier_util::text_file;
 
@@ -81,7 +81,7 @@ impl FmtArgs {
         if self.check {
             return self.check_result(usize::from(formatted != text));
         }
-        print(if self.diff { line_diff(&text, &formatted) } else { formatted }.as_str())?;
+        print_verbatim(if self.diff { line_diff(&text, &formatted) } else { formatted }.as_str())?;
         Ok(Exit::Ok)
     }
 
@@ -95,10 +95,10 @@ impl FmtArgs {
             return Ok(false);
         }
         if self.list {
-            print(&path.display().to_string())?;
+            print_verbatim(&path.display().to_string())?;
         }
         if self.diff {
-            print(&line_diff(&text, &formatted))?;
+            print_verbatim(&line_diff(&text, &formatted))?;
         }
         if self.write && !self.check {
             // Otherwise version control would show every line as changed.
@@ -138,7 +138,7 @@ impl FmtArgs {
 }
 
 fn formatted(text: &str, name: &str) -> anyhow::Result<String> {
-    let colour = std::io::stderr().is_terminal();
+    let colour = Stream::Error.has_colour();
     format(text, name).map_err(|problems| anyhow::anyhow!(problems.iter().map(|problem| problem.render(colour)).collect::<String>()))
 }
 

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Command};
 use pannier_installer::{InstallOptions, Settings, Subnet, UninstallOptions};
 
 use super::bundle::unpacked::Bundle;
-use super::completion::{SupportedShell, script};
+use super::completion::SupportedShell;
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{note, print};
@@ -157,7 +157,7 @@ struct Location {
 }
 
 impl InstallArgs {
-    pub async fn run(self, command: Command) -> Outcome {
+    pub async fn run(self) -> Outcome {
         let timeout = go_duration::parse(&self.timeout).with_context(|| format!("-timeout {:?}", self.timeout))?;
         let bundle = self.bundle.as_deref().map(|archive| Bundle::unpack(archive, Path::new("/var/tmp"))).transpose()?;
         let dry_run = self.dry_run;
@@ -171,7 +171,7 @@ impl InstallArgs {
             bootstrap: self.bootstrap,
             dry_run: self.dry_run,
             timeout,
-            completions: completions(&command),
+            completions: completions(),
             resolver: self.resolver,
             as_nomad: self.as_nomad,
             settings: Settings {
@@ -242,11 +242,11 @@ fn parse_meta(text: &str) -> anyhow::Result<(String, String)> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn completions(command: &Command) -> Vec<(&'static str, Vec<u8>)> {
+fn completions() -> Vec<(&'static str, Vec<u8>)> {
     let places = [
         ("bash-completion/completions/pannier", SupportedShell::Bash),
         ("zsh/site-functions/_pannier", SupportedShell::Zsh),
         ("fish/vendor_completions.d/pannier.fish", SupportedShell::Fish),
     ];
-    places.into_iter().map(|(place, shell)| (place, script(shell, command.clone()))).collect()
+    places.into_iter().map(|(place, shell)| (place, shell.script().to_vec())).collect()
 }

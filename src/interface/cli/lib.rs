@@ -38,6 +38,8 @@ mod local_files;
 mod local_view;
 mod login;
 mod logs;
+mod man_pages;
+mod markdown;
 mod monitor;
 mod namespace;
 mod network;
@@ -65,6 +67,7 @@ pub mod stopped_agent;
 mod style;
 mod system;
 mod table;
+mod terminal;
 mod time;
 mod token;
 mod top;
@@ -74,6 +77,7 @@ mod variables;
 mod version;
 mod volumes;
 mod wait;
+mod wrap;
 
 #[cfg(test)]
 mod tests;
@@ -91,6 +95,7 @@ use exit::{Exit, Outcome};
 use jobs::validate::CheckDrivers;
 pub use pannier_installer::{CONFIG_DIR, DATA_DIR_ID, FATAL_PREFIX, SETTINGS as INSTALL_SETTINGS};
 use stopped_agent::Repairs;
+pub use terminal::Stream;
 
 /// A cluster scheduler in one binary, in the style of Nomad
 #[derive(Parser)]
@@ -272,6 +277,9 @@ pub fn main(
     repairs: Repairs,
 ) -> ExitCode {
     let mut argv: Vec<_> = std::env::args_os().collect();
+    if argv.get(1).is_some_and(|word| word == completion::REQUEST) {
+        return exit_code(completion::answer(Cli::command(), &argv[2..]));
+    }
     nomad::detect(&mut argv);
     compose::docker_name::detect(&mut argv);
     if let Some(outcome) = compatibility::handle_verb(&mut argv) {
@@ -428,9 +436,9 @@ impl ClientCommand {
             Self::Logs(args) => args.run().await,
             Self::Fs(args) => args.run().await,
             Self::Fmt(args) => args.run(),
-            Self::Docs(args) => args.run(),
-            Self::Completion(args) => args.run(Cli::command()),
-            Self::Install(args) => args.run(Cli::command()).await,
+            Self::Docs(args) => args.run(Cli::command()),
+            Self::Completion(args) => args.run(),
+            Self::Install(args) => args.run().await,
             Self::Uninstall(args) => args.run().await,
             Self::Version(args) => args.run(),
         }

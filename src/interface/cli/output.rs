@@ -4,13 +4,22 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use crate::{nomad, output_template};
+use crate::terminal::Stream;
+use crate::{nomad, output_template, wrap};
 
-/// Prints `text` and a line break if it has none.
+/// Prints a text for people, and a line break if it has none. Its sentences are wrapped on a terminal.
 ///
 /// # Errors
 /// When standard output is closed; see [`is_closed_pipe`].
 pub fn print(text: &str) -> io::Result<()> {
+    print_verbatim(&wrap::sentences(text, Stream::Output.width()))
+}
+
+/// As [`print()`], for a file, a value or a log line, which is never wrapped.
+///
+/// # Errors
+/// As [`print()`].
+pub fn print_verbatim(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(text.as_bytes())?;
     if !text.ends_with('\n') {
@@ -42,7 +51,7 @@ pub fn print_json(value: &impl Serialize) -> anyhow::Result<()> {
 /// # Errors
 /// As [`print()`], or the template does not fit the document.
 pub fn print_json_text(text: String) -> anyhow::Result<()> {
-    output_template::render(&text).unwrap_or_else(|| Ok(print(&nomad::json(text))?))
+    output_template::render(&text).unwrap_or_else(|| Ok(print_verbatim(&nomad::json(text))?))
 }
 
 /// Prints `value` as JSON if `json` is set, otherwise as text.
@@ -63,6 +72,11 @@ pub fn to_json(value: &impl Serialize) -> serde_json::Result<String> {
 
 /// Prints a message to standard error. Ignores errors, because they cannot be reported.
 pub fn note(text: &str) {
+    note_verbatim(&wrap::sentences(text, Stream::Error.width()));
+}
+
+/// As [`note`], for a text that is never wrapped.
+pub fn note_verbatim(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 

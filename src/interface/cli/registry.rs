@@ -1,6 +1,5 @@
 //! `registry ...`: the credentials with which all nodes pull from a private registry.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -12,6 +11,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{print, show};
 use crate::stdin;
 use crate::table::Table;
+use crate::terminal::Stream;
 use pannier_client::{Client, ClientError};
 use pannier_model::registry_login::{self, CLUSTER_NAMESPACE, OF_CLUSTER, OF_NAMESPACE, PASSWORD, USERNAME};
 use pannier_wire::types::images::{ImagePullRequest, NodeImage};
@@ -183,7 +183,7 @@ impl LoginArgs {
     async fn run(self) -> anyhow::Result<()> {
         let scope = parse_scope(&self.registry.host)?;
         let (client, path, name) = self.registry.locate(&scope)?;
-        ensure!(!std::io::stdin().is_terminal(), "the password is read from standard input: add `< FILE` to the command");
+        ensure!(!Stream::Input.is_terminal(), "the password is read from standard input: add `< FILE` to the command");
         let password = stdin::read_text().await?.trim().to_owned();
         ensure!(!password.is_empty(), "standard input has no password, so nothing was stored");
         let items = [(USERNAME.to_owned(), self.username), (PASSWORD.to_owned(), password)].into();

@@ -4,25 +4,25 @@ use clap::Command;
 
 /// The descriptions are shorter than those of the commands themselves, so that each fits in one line.
 const COMMANDS: &[(&str, &str)] = &[
+    ("agent", "Run the agent; with -dev, a cluster of one for trying things"),
     ("install", "Make this machine a server or a node"),
-    ("status", "Show what runs, and what is wrong"),
-    ("compose", "Deploy a Compose project: up, ps, logs, exec, rollback"),
-    ("job", "Deploy a job file: plan, run, status, logs, stop"),
-    ("batch", "Run a command for many lines of input"),
-    ("site", "Show the sites of a fleet, and replace their boxes"),
-    ("node", "Show the machines, and empty one for maintenance"),
     ("token", "Let another machine join the cluster"),
+    ("status", "Show what runs, and what is wrong"),
+    ("job", "Deploy a job file: plan, run, status, logs, stop"),
+    ("alloc", "Look into an instance: status, logs, exec, fs"),
+    ("batch", "Run a command for many lines of input"),
+    ("compose", "Deploy a Compose project: up, ps, logs, exec, rollback"),
+    ("node", "Show the machines, and empty one for maintenance"),
+    ("site", "Show the sites of a fleet, and replace their boxes"),
     ("volume", "Back up, restore and move data"),
-    ("var", "Store secrets and settings"),
-    ("alert", "Send problems to chat or mail"),
     ("ui", "Open the web interface"),
-    ("docs", "Read the manual; begin with first-site, first-fleet or first-batch"),
+    ("docs", "Read getting-started, first-site, first-fleet or first-batch"),
 ];
 
 const EXAMPLES: &[(&str, &str)] = &[
-    ("pannier compose up -d --wait", "a team deploys its app"),
-    ("pannier site list", "a fleet shows its health"),
-    ("pannier batch run -image alpine -- echo ::: a b", "a script runs two tasks"),
+    ("pannier job run hello.nomad.hcl", "deploys a job file"),
+    ("pannier compose up -d --wait", "deploys a Compose project"),
+    ("pannier batch run -- echo ::: a b", "runs two processes"),
 ];
 
 /// Makes this text the help of `root`.
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn the_help_names_each_first_guide() {
         let help = add_to(Cli::command()).render_help().to_string();
-        for guide in ["first-site", "first-fleet", "first-batch"] {
+        for guide in ["getting-started", "first-site", "first-fleet", "first-batch"] {
             assert!(help.contains(guide), "{help}");
         }
     }

@@ -23,7 +23,7 @@ Examples:
 The table of jobs leaves out finished runs. `pannier job status` and -json include them.")]
 pub struct StatusArgs {
     /// Id, or the beginning of it
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "JOB|ID")]
     id: Option<String>,
     /// Show ids in full
     #[arg(long)]

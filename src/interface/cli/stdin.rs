@@ -1,6 +1,7 @@
 //! Reads standard input in a separate thread, so that Ctrl-C keeps working.
 
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use crate::terminal::Stream;
+use std::io::{self, Read as _, Write as _};
 
 use anyhow::Context as _;
 
@@ -29,7 +30,7 @@ pub async fn read_text() -> anyhow::Result<String> {
 /// # Errors
 /// When the terminal cannot be read.
 pub async fn ask(question: &str) -> io::Result<Option<bool>> {
-    if !io::stdin().is_terminal() {
+    if !Stream::Input.is_terminal() {
         return Ok(None);
     }
     if let Some(cluster) = crate::connection::cluster_name().filter(|_| !crate::nomad::is_active()) {

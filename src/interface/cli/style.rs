@@ -1,6 +1,6 @@
 //! Colours the output on a terminal, unless the user has disabled this.
 
-use std::io::IsTerminal as _;
+use crate::terminal::Stream;
 
 /// The meaning of a text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,34 +43,28 @@ impl Paint {
     }
 }
 
-/// Whether colours are used.
+/// How standard output is shown.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Style {
-    enabled: bool,
+    pub has_colour: bool,
+    /// See [`Stream::width`].
+    pub width: Option<usize>,
 }
 
 impl Style {
-    /// Without colours.
-    pub const PLAIN: Self = Self { enabled: false };
+    /// Without colours, and with lines of any length.
+    pub const PLAIN: Self = Self { has_colour: false, width: None };
 
-    /// Flags take precedence over the environment (`NO_COLOR`, `NOMAD_CLI_NO_COLOR`, `NOMAD_CLI_FORCE_COLOR`). By default, colours are
-    /// used if standard output is a terminal.
-    pub fn detect(no_color: bool, force_color: bool, env: impl Fn(&str) -> Option<String>) -> Self {
-        let set = |name| env(name).is_some_and(|value| !value.is_empty());
-        if no_color {
-            return Self::PLAIN;
-        }
-        if force_color {
-            return Self { enabled: true };
-        }
-        if set("NO_COLOR") || set("NOMAD_CLI_NO_COLOR") {
-            return Self::PLAIN;
-        }
-        Self { enabled: set("NOMAD_CLI_FORCE_COLOR") || std::io::stdout().is_terminal() }
+    pub fn of_output() -> Self {
+        Self { has_colour: Stream::Output.has_colour(), width: Stream::Output.width() }
     }
 
     pub fn paint(self, paint: Paint, text: &str) -> String {
-        if self.enabled && paint != Paint::Plain { format!("\x1b[{}m{text}\x1b[0m", paint.code()) } else { text.to_owned() }
+        if self.has_colour && paint != Paint::Plain && !text.is_empty() {
+            format!("\x1b[{}m{text}\x1b[0m", paint.code())
+        } else {
+            text.to_owned()
+        }
     }
 
     pub fn bold(self, text: &str) -> String {
@@ -86,15 +80,6 @@ pub fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn disabling_colour_takes_precedence() {
-        let env = |name: &str| (name == "NO_COLOR" || name == "NOMAD_CLI_FORCE_COLOR").then(|| "1".to_owned());
-        assert_eq!(Style::detect(false, false, env).paint(Paint::Bad, "x"), "x");
-        assert_eq!(Style::detect(false, true, env).paint(Paint::Bad, "x"), "\x1b[31mx\x1b[0m");
-        assert_eq!(Style::detect(true, true, env).paint(Paint::Bad, "x"), "x");
-        assert_eq!(Style::detect(false, false, |name| (name == "NOMAD_CLI_FORCE_COLOR").then(|| "1".into())).bold("x"), "\x1b[1mx\x1b[0m");
-    }
 
     #[test]
     fn control_characters_are_replaced() {

@@ -1,7 +1,44 @@
 //! Aligned columns, and `name = value` lists.
 
-use super::nomad;
+use textwrap::core::display_width;
+
 use super::style::{Paint, Style, printable};
+use super::{nomad, wrap};
+
+/// The columns that a narrow terminal leaves out, the least useful first.
+const LEAST_USEFUL: &[&str] = &[
+    "RaftProtocol",
+    "Class",
+    "Region",
+    "Node Pool",
+    "DC",
+    "Datacenter",
+    "Priority",
+    "Port",
+    "Eval ID",
+    "Mode",
+    "At",
+    "Modified",
+    "Submit Date",
+    "Created",
+    "Unknown",
+    "Lost",
+    "Placed",
+    "Platform",
+    "Last Used",
+    "Roles",
+    "Meta",
+    "Submitted",
+    "Author",
+    "Tags",
+    "Node ID",
+    "Eligibility",
+];
+
+/// The texts of a column are not wrapped to fewer characters than this.
+const MIN_WRAPPED_WIDTH: usize = 24;
+
+const GAP: usize = 2;
 
 /// One cell: its text and how to paint it.
 #[derive(Debug, Clone)]
@@ -17,13 +54,17 @@ impl Cell {
         Self { text: printable(status), paint: Paint::for_status(status) }
     }
 
+    pub fn painted(paint: Paint, text: &str) -> Self {
+        Self { text: printable(text), paint }
+    }
+
     /// Replaces the text and keeps the colour.
     pub fn with_text(self, text: &str) -> Self {
         Self { text: printable(text), ..self }
     }
 
     fn width(&self) -> usize {
-        self.text.chars().count()
+        display_width(&self.text)
     }
 }
 
@@ -108,22 +149,88 @@ impl Table {
         if self.is_empty() { empty.to_owned() } else { self.render(style) }
     }
 
-    /// One line per row, without a line break at the end.
+    /// One line per row, without a line break at the end. On a narrow terminal, columns are left out and long texts are wrapped.
     pub fn render(&self, style: Style) -> String {
-        let columns = self.rows[0].len();
-        let widths: Vec<usize> = (0..columns).map(|column| self.rows.iter().map(|row| row[column].width()).max().unwrap_or(0)).collect();
-        let lines = self.rows.iter().map(|row| {
-            let mut line = String::new();
-            for (column, cell) in row.iter().enumerate() {
-                line.push_str(&style.paint(cell.paint, &cell.text));
-                if column + 1 < columns {
-                    line.push_str(&" ".repeat(widths[column] - cell.width() + 2));
-                }
-            }
-            line.trim_end().to_owned()
-        });
-        lines.collect::<Vec<_>>().join("\n")
+        let Some(columns) = self.layout(style.width) else { return self.render_records(style) };
+        let mut lines: Vec<String> = self.rows.iter().flat_map(|row| render_row(row, &columns, style)).collect();
+        let is_shown = |position: usize| columns.iter().any(|column| column.position == position);
+        let missed = (0..self.rows[0].len()).filter(|position| !is_shown(*position) && self.is_informative(*position));
+        let hidden: Vec<&str> = missed.map(|position| self.rows[0][position].text.as_str()).collect();
+        if !hidden.is_empty() {
+            lines.push(wrap::after("(", &format!("a wider terminal or a pipe also shows {})", hidden.join(", ")), style.width));
+        }
+        lines.join("\n")
     }
+
+    /// Nobody misses a column of little use that has the same text in all rows.
+    fn is_informative(&self, position: usize) -> bool {
+        self.rows[1..].windows(2).any(|pair| pair[0][position].text != pair[1][position].text)
+    }
+
+    /// Each row as a list, which loses nothing.
+    fn render_records(&self, style: Style) -> String {
+        let record = |row: &Vec<Cell>| {
+            let rows = self.rows[0].iter().zip(row).map(|(title, cell)| (title.text.clone(), cell.clone())).collect();
+            Pairs { rows }.render(style)
+        };
+        self.rows[1..].iter().map(record).collect::<Vec<_>>().join("\n\n")
+    }
+
+    /// The columns that fit into `width`. `None` if the useful ones do not.
+    fn layout(&self, width: Option<usize>) -> Option<Vec<Column>> {
+        let cells = |position: usize| self.rows.iter().map(move |row| &row[position]);
+        let whole = |position| Column { position, width: cells(position).map(Cell::width).max().unwrap_or(0) };
+        let mut columns: Vec<Column> = (0..self.rows[0].len()).map(whole).collect();
+        let Some(width) = width else { return Some(columns) };
+        let excess = |columns: &[Column]| columns.iter().map(|column| column.width + GAP).sum::<usize>().saturating_sub(width + GAP);
+        for title in LEAST_USEFUL {
+            if excess(&columns) > 0 {
+                columns.retain(|column| column.position == 0 || self.rows[0][column.position].text != *title);
+            }
+        }
+        if excess(&columns) == 0 {
+            return Some(columns);
+        }
+        let wrapped = |position: usize| {
+            let lines = cells(position).flat_map(|cell| wrap::lines(&cell.text, MIN_WRAPPED_WIDTH));
+            Column { position, width: lines.map(|line| display_width(&line)).max().unwrap_or(0) }
+        };
+        let mut narrow: Vec<Column> = columns.iter().map(|column| wrapped(column.position)).collect();
+        if excess(&narrow) > 0 {
+            return None;
+        }
+        let mut spare = (width + GAP).saturating_sub(narrow.iter().map(|column| column.width + GAP).sum());
+        for column in &mut narrow {
+            let added = spare.min(whole(column.position).width.saturating_sub(column.width));
+            column.width += added;
+            spare -= added;
+        }
+        Some(narrow)
+    }
+}
+
+struct Column {
+    /// Among all columns of the table.
+    position: usize,
+    width: usize,
+}
+
+fn render_row(row: &[Cell], columns: &[Column], style: Style) -> Vec<String> {
+    let lines_of = |column: &Column| match &row[column.position] {
+        cell if cell.width() <= column.width => vec![cell.text.clone()],
+        cell => wrap::lines(&cell.text, column.width),
+    };
+    let texts: Vec<Vec<String>> = columns.iter().map(lines_of).collect();
+    let line = |number: usize| {
+        let mut line = String::new();
+        for (column, lines) in columns.iter().zip(&texts) {
+            let text = lines.get(number).map_or("", String::as_str);
+            line += &style.paint(row[column.position].paint, text);
+            line += &" ".repeat(column.width.saturating_sub(display_width(text)) + GAP);
+        }
+        line.trim_end().to_owned()
+    };
+    (0..texts.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
 }
 
 /// `name = value` lines with aligned equals signs. An empty value is shown as `<none>`.
@@ -146,7 +253,12 @@ impl Pairs {
         if nomad::is_active() { self.arranged(layout) } else { self }
     }
 
-    fn arranged(&self, layout: &str) -> Self {
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// The pairs of `layout`: see [`parts`].
+    pub fn arranged(&self, layout: &str) -> Self {
         let mut arranged = Self::default();
         for (title, source, is_optional) in parts(layout) {
             match self.rows.iter().find(|(name, _)| name == source) {
@@ -169,7 +281,7 @@ impl Pairs {
         let width = self.rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
         let lines = self.rows.iter().map(|(name, cell)| {
             let value = if cell.text.is_empty() { "<none>".to_owned() } else { style.paint(cell.paint, &cell.text) };
-            format!("{}{} = {value}", style.bold(name), " ".repeat(width - name.len()))
+            wrap::after(&format!("{}{} = ", style.bold(name), " ".repeat(width - name.len())), &value, style.width)
         });
         lines.collect::<Vec<_>>().join("\n")
     }
@@ -201,10 +313,31 @@ mod tests {
         table.row(["a".into(), Cell::status("failed"), "".into()]);
         assert_eq!(table.render(Style::PLAIN), "ID     Status   Node\nübung  running  n1\na      failed");
 
-        let colour = Style::detect(false, true, |_| None);
+        let colour = Style { has_colour: true, width: None };
         let painted = table.render(colour);
         assert!(painted.contains("\x1b[32mrunning\x1b[0m  n1"), "{painted:?}");
         assert!(painted.contains("\x1b[31mfailed\x1b[0m"), "{painted:?}");
+    }
+
+    #[test]
+    fn a_narrow_terminal_leaves_out_columns_and_wraps_texts() {
+        let mut table = Table::new(["ID", "Priority", "Message", "Checksum", "Status"]);
+        table.row([
+            "web".into(),
+            "50".into(),
+            "the task has used more memory than it may".into(),
+            "0a1b2c3d".into(),
+            Cell::status("failed"),
+        ]);
+        let lines = |width| table.render(Style { has_colour: false, width: Some(width) }).lines().map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(lines(74).join("\n"), table.render(Style::PLAIN));
+        assert_eq!(lines(73)[1..], ["web  the task has used more memory than it may  0a1b2c3d  failed"]);
+        assert_eq!(lines(50)[1..3], ["web  the task has used more       0a1b2c3d  failed", "     memory than it may"]);
+        assert_eq!(lines(40)[4..], ["Checksum = 0a1b2c3d", "Status   = failed"]);
+
+        table.row(["api".into(), "70".into(), "".into(), "".into(), Cell::status("failed")]);
+        let text = table.render(Style { has_colour: false, width: Some(73) });
+        assert!(text.ends_with("(a wider terminal or a pipe also shows Priority)"), "{text}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use pannier_wire::{INVALID_TOKEN_HEADER, KnownError, MISSING_CAPABILITY_HEADER, 
 /// How the response of a released agent begins if it does not know a path. It has no code for that.
 const UNKNOWN_ROUTE: &str = "no such endpoint";
 
-const NEW_TOKEN: &str = "get a new one with `pannier login` or from an operator, and put it into NOMAD_TOKEN or -token";
+const NEW_TOKEN: &str = "get a new one with `pannier login` or from an operator, and put it into PANNIER_TOKEN or -token";
 
 const MORE_RIGHTS: &str = "; `pannier acl explain` shows which rule decides. Ask an operator for a policy that allows it";
 
@@ -150,7 +150,7 @@ fn way_out_of_denial(has_token: bool) -> &'static str {
 fn way_out(message: &str) -> &'static str {
     match KnownError::of(message) {
         Some(KnownError::PermissionDenied) => {
-            "; run this with sudo on a server, or put a token into NOMAD_TOKEN or -token. A cluster has the operator's token in \
+            "; run this with sudo on a server, or put a token into PANNIER_TOKEN or -token. A cluster has the operator's token in \
              server/operator-token on its first server. `pannier acl token self` shows what a token allows"
         }
         Some(KnownError::NoPathToNode) => {
@@ -185,7 +185,7 @@ fn connect_text(address: &Address, reason: &io::Error) -> String {
     }
     let way_out = match address {
         Address::Https { .. } if matches!(tls_error, Some(rustls::Error::InvalidCertificate(_))) => {
-            "name the cluster's authority (server/tls/ca.pem on a server) by -ca-cert FILE or NOMAD_CACERT; for a host of the \
+            "name the cluster's authority (server/tls/ca.pem on a server) by -ca-cert FILE or PANNIER_CACERT; for a host of the \
              ingress, the authority of that host's certificate"
         }
         // The other side speaks TLS, and a token must not go there without it.
@@ -193,8 +193,8 @@ fn connect_text(address: &Address, reason: &io::Error) -> String {
             "it refuses the connection; an ingress does so while it has no certificate for this name"
         }
         Address::Https { .. } if reason.kind() == io::ErrorKind::InvalidData => "an agent that does not use TLS is reached by http://",
-        Address::Https { .. } => "set NOMAD_ADDR or -address",
-        _ => "start one with `pannier agent -dev` or set NOMAD_ADDR / -address",
+        Address::Https { .. } => "set PANNIER_ADDR or -address",
+        _ => "start one with `pannier agent -dev` or set PANNIER_ADDR or -address",
     };
     let ports = if address.host_without_port().is_some() { ", port 4646 or 443" } else { "" };
     format!("cannot reach the agent at {address}{ports}: {text}; {way_out}")

@@ -163,7 +163,7 @@ async fn the_menu_folds_away_what_is_unused_except_for_the_current_page() {
     state.add_node(2, Timestamp(1));
     state.must(Write::put(Namespace { name: "team".into(), ..Namespace::default() }).into());
     // The entry of the jobs stays, because it counts a failing one.
-    assert_eq!(folded(Principal::Root, &state, "/ui/docs").await, "Sources Services Routes Volumes Sites Topology Servers Audit Access");
+    assert_eq!(folded(Principal::Root, &state, "/ui/docs").await, "Sources Services Routes Volumes Sites Audit Access");
 
     // The project is in a namespace that this viewer may not read.
     state.register(Job { key: JobKey::new("team", "bank"), ..fixtures::job("bank", JobType::Service, 0) }, Timestamp(1));

@@ -20,6 +20,8 @@ pub enum Feature {
     Volumes,
     Variables,
     Sites,
+    /// The quorum and the packing are only of interest then.
+    SeveralNodes,
     Namespaces,
 }
 
@@ -43,6 +45,7 @@ impl Feature {
             Self::Routes => whole().routed_jobs().any(|job| visible.job(&job.key).is_some()),
             Self::Volumes => visible.volumes().next().is_some() || visible.volume_copies().next().is_some(),
             Self::Variables => visible.variables("").next().is_some(),
+            Self::SeveralNodes => whole().nodes().nth(1).is_some(),
             Self::Sites => visible.has_sites(),
             Self::Namespaces => visible.objects::<Namespace>().keys().any(|name| name != "default") || !visible.quotas().is_empty(),
         }

@@ -55,8 +55,8 @@ const GROUPS: [&[Place]; 5] = [
     &[
         place(sites::ADDRESS, "Sites", "f", NodeRead, Feature::Sites, "M2.5 7 8 2.5 13.5 7v6.5h-11zM6.5 13.5v-4h3v4"),
         place(nodes::ADDRESS, "Nodes", "c", NodeRead, Feature::Core, "M2 4.5h12v7H2zM4.5 8h3M11.3 8h.2"),
-        place("/ui/topology", "Topology", "t", NodeRead, Feature::Rare, "M2.5 2.5h4v4h-4zM9.5 2.5h4v4h-4zM2.5 9.5h4v4h-4zM9.5 9.5h4v4h-4z"),
-        place("/ui/servers", "Servers", "s", OperatorRead, Feature::Rare, "M6.2 2h3.6v3.6H6.2zM2 10h3.6v3.6H2zM10.4 10H14v3.6h-3.6zM7 5.6 4.3 10M9 5.6l2.7 4.4M5.6 12h4.8"),
+        place("/ui/topology", "Topology", "t", NodeRead, Feature::SeveralNodes, "M2.5 2.5h4v4h-4zM9.5 2.5h4v4h-4zM2.5 9.5h4v4h-4zM9.5 9.5h4v4h-4z"),
+        place("/ui/servers", "Servers", "s", OperatorRead, Feature::SeveralNodes, "M6.2 2h3.6v3.6H6.2zM2 10h3.6v3.6H2zM10.4 10H14v3.6h-3.6zM7 5.6 4.3 10M9 5.6l2.7 4.4M5.6 12h4.8"),
     ],
     &[
         place(events::ADDRESS, "Events", "e", ReadJob, Feature::Core, "M2.5 4h.5M6 4h7.5M2.5 8h.5M6 8h5M2.5 12h.5M6 12h6.5"),

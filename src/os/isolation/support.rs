@@ -16,7 +16,7 @@ static HAS_SUCCEEDED: AtomicBool = AtomicBool::new(false);
 /// The reason why tasks cannot be isolated here; `None` if they can.
 pub fn missing() -> Option<&'static str> {
     if !Uid::effective().is_root() {
-        return Some("the agent must run as root to isolate tasks");
+        return Some("the agent must run as root to isolate tasks; start it with sudo");
     }
     if HAS_SUCCEEDED.load(Ordering::Relaxed) {
         return None;

@@ -501,6 +501,8 @@ pub struct TaskStats {
     pub memory_usage: u64,
     pub memory_max_usage: u64,
     pub memory_rss: u64,
+    /// Anonymous memory, and shared memory or mapped files. Other cached files are left out, because they grow up to the limit.
+    pub memory_used: u64,
     pub memory_cache: u64,
     pub memory_swap: u64,
     pub pids: u64,

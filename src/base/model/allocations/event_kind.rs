@@ -35,6 +35,9 @@ pub const TERMINATED: &str = "Terminated";
 pub const WRITES_BLOCKED: &str = "Writes Blocked";
 pub const WRITES_RESUMED: &str = "Writes Resumed";
 
+/// The `restart_reason` of [`NOT_RESTARTING`] after an error that another attempt would repeat.
+pub const UNRECOVERABLE_REASON: &str = "Error was unrecoverable";
+
 /// A detail of [`RESTARTING`]: how often the task has failed in a row. It is 0 after a reboot or a requested restart.
 pub const FAILURES_DETAIL: &str = "failures";
 

@@ -36,6 +36,7 @@ pub fn analyse(
         closest: None,
         shrink: BTreeMap::new(),
         is_spread_out: false,
+        driver_problems: BTreeMap::new(),
     };
     analysis.classes();
     for (ord, rejection) in filtered {
@@ -98,6 +99,8 @@ struct Analysis<'a> {
     shrink: BTreeMap<Dimension, (u32, Free)>,
     /// Some nodes are refused for a `distinct_property` value that a copy of them would share.
     is_spread_out: bool,
+    /// By driver: a node that lacks nothing else, and its own reason.
+    driver_problems: BTreeMap<Text, (Text, Text)>,
 }
 
 impl Analysis<'_> {
@@ -144,6 +147,11 @@ impl Analysis<'_> {
         }
         if let [lack] = &lacks[..] {
             *self.only.entry(lack.clone()).or_default() += large;
+            if let UnmetRequirement::Driver(driver) = lack
+                && let Some(info) = node.drivers.get(driver)
+            {
+                self.driver_problems.entry(driver.clone()).or_insert_with(|| (node.name.clone(), info.description.clone()));
+            }
             return;
         }
         match &mut self.closest {
@@ -242,6 +250,10 @@ impl Analysis<'_> {
             UnmetRequirement::Datacenter(name) => format!("add {name} to the job's datacenters: {would_do}"),
             UnmetRequirement::WritableVolume(name) => format!("ask for host volume {name} with read_only: {would_do}"),
             UnmetRequirement::HostVolume(name) if self.writes_to(name) => self.change_for_data(name, nodes),
+            UnmetRequirement::Driver(driver) if let Some((node, reason)) = self.driver_problems.get(driver) => {
+                let others = if nodes > 1 { format!(" and {} more", nodes - 1) } else { String::new() };
+                format!("the driver {driver} on {node}{others}: {reason}")
+            }
             UnmetRequirement::Driver(_)
             | UnmetRequirement::Device(_)
             | UnmetRequirement::HostVolume(_)
@@ -320,6 +332,7 @@ impl Analysis<'_> {
             }
             let reason = match node.status {
                 NodeStatus::Ready if node.drain.is_some() => "end the drain of",
+                NodeStatus::Ready if node.is_outdated() => "upgrade pannier on",
                 NodeStatus::Ready => "make eligible again",
                 NodeStatus::Initializing | NodeStatus::Down | NodeStatus::Disconnected => "bring back",
             };

@@ -280,6 +280,14 @@ fn what_runs_keeps_why_it_is_there() {
     assert_eq!(told[0], "the best of 7 nodes");
     assert_eq!(told[1..], ["the best of 7 nodes after others of its group"; 6]);
 
+    let mut packed = FakeState::new(2);
+    let mut large = asking(packed.nodes.values().next().unwrap().resources.available().memory.0 * 2 / 3, 2);
+    large.job_type = JobType::Batch;
+    let large = packed.register(large);
+    run(&mut packed, &large);
+    let told = reasons(&packed, &large);
+    assert!(told[1].starts_with("the next best of 2 nodes, because ") && told[1].ends_with(" is full"), "{told:?}");
+
     let mut system = asking(100, 1);
     (system.key.id, system.job_type) = ("system".into(), JobType::System);
     let system = state.register(system);

@@ -11,6 +11,9 @@ use crate::hcl::{EvalError, EvalResult, Scope, Value};
 use pannier_util::go_duration;
 use pannier_util::suggest::did_you_mean;
 
+/// A millisecond.
+const MIN_PLAUSIBLE_NANOS: i64 = 1_000_000;
+
 /// Evaluates the attribute `name` to JSON.
 pub fn decode(kind: Kind, name: &str, expr: &Expression, scope: &Scope<'_>) -> EvalResult<Json> {
     let value = evaluate(expr, scope)?;
@@ -38,6 +41,16 @@ pub fn open(expr: &Expression, scope: &Scope<'_>) -> EvalResult<Json> {
     let value = evaluate(expr, scope)?;
     scope.spend(value.weight(), expr.span())?;
     Ok(value.to_json())
+}
+
+/// The warning for a duration that is a plain number. Nomad takes it as nanoseconds, but only a program would write it so.
+pub fn missing_unit(kind: Kind, expr: &Expression, scope: &Scope<'_>) -> Option<String> {
+    if !matches!(kind, Kind::Duration) {
+        return None;
+    }
+    let Ok(Value::Number(number)) = evaluate(expr, scope) else { return None };
+    let nanos = number.as_i64().filter(|nanos| (1..MIN_PLAUSIBLE_NANOS).contains(nanos))?;
+    Some(format!("{nanos} without a unit means nanoseconds; write \"{nanos}s\" for seconds"))
 }
 
 enum Problem {

@@ -215,6 +215,9 @@ impl<'a> Decoder<'a> {
                 if let Some(reason) = obsolete::attribute(name, key) {
                     self.odd.push(Problem::warning(format!("{path}.{key}"), reason));
                 }
+                if let Some(warning) = attribute_value::missing_unit(known.kind, &attribute.value, scope) {
+                    self.odd.push(Problem::warning(format!("{path}.{key}"), warning));
+                }
                 object.insert(known.field(), json);
             }
             Err(error) => self.error(*error),

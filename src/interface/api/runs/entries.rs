@@ -109,7 +109,7 @@ mod tests {
             (json!({"Volumes": [{"Source": "a", "Target": "/a"}]}), "Volumes[0].Target is not a field"),
             (json!({"Env": {"N": 2}}), "Env.N: must be a string, not 2"),
             (json!({"Literal": false}), "always literal"),
-            (json!({"Job": "sweep"}), "either Image"),
+            (json!({"Job": "sweep"}), "Image cannot"),
             (json!(null), "must be an object"),
         ] {
             let error = complete(entry).unwrap_err();

@@ -21,8 +21,8 @@ pub(crate) fn check(request: &RunRequest, namespace: &str) -> Result<(), ApiErro
     if !request.namespace.is_empty() && request.namespace != namespace {
         return Err(ApiError::bad_request("Namespace differs from that of the request: set it with ?namespace="));
     }
-    if request.image.is_empty() == request.job.is_empty() {
-        return Err(ApiError::bad_request("a run needs either Image, or Job with the ID of a parameterized job"));
+    if request.job.is_empty() && request.image.is_empty() && request.command.is_empty() {
+        return Err(ApiError::bad_request("a run needs a Command, an Image, or Job with the ID of a parameterized job"));
     }
     if request.job.is_empty() {
         check_image_run(request)?;
@@ -53,6 +53,7 @@ pub(super) fn warning(request: &RunRequest) -> Option<String> {
 
 fn first_field_for_images(request: &RunRequest) -> Option<&'static str> {
     let fields = [
+        ("Image", !request.image.is_empty()),
         ("Command", !request.command.is_empty()),
         ("Env", !request.env.is_empty()),
         ("CPU", request.cpu.is_some()),
@@ -71,7 +72,7 @@ fn first_field_for_images(request: &RunRequest) -> Option<&'static str> {
 
 fn check_image_run(request: &RunRequest) -> Result<(), ApiError> {
     if !request.payload.is_empty() {
-        return Err(ApiError::bad_request("Payload cannot be used with Image: use Stdin, Inputs or Env"));
+        return Err(ApiError::bad_request("Payload cannot be used without Job: use Stdin, Inputs or Env"));
     }
     if request.retries == 0 && !request.retry_exit_codes.is_empty() {
         return Err(ApiError::bad_request("RetryExitCodes needs Retries"));
@@ -114,8 +115,8 @@ mod tests {
     #[test]
     fn fields_without_an_effect_are_refused() {
         for (body, expected) in [
-            (json!({}), "either Image"),
-            (json!({"Image": "a", "Job": "b"}), "either Image"),
+            (json!({}), "needs a Command"),
+            (json!({"Image": "a", "Job": "b"}), "Image cannot"),
             (json!({"Image": "a", "Namespace": "other"}), "Namespace differs"),
             (json!({"Job": "b", "Timeout": "1m"}), "Timeout cannot"),
             (json!({"Job": "b", "GPUs": 1}), "GPUs cannot"),

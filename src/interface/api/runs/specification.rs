@@ -1,4 +1,4 @@
-//! Makes the batch job for the run of an image. It is what a job file would give, so the same checks and permissions apply.
+//! Makes the batch job for the run of an image or a command. It is what a job file would give, so the same checks and permissions apply.
 
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Attempts count only within this time, so it is longer than any run.
 const RETRY_INTERVAL: Duration = Duration::from_secs(365 * 24 * 3600);
+
+const ADVICE_FOR_JOBS: &str = "`network { mode = \"bridge\" }` in its group";
 
 /// Paths in the job, and the fields of the request that set them.
 const FIELDS: &[(&str, &str)] = &[
@@ -48,21 +50,22 @@ const FIELDS: &[(&str, &str)] = &[
 /// The valid job for a checked request, if the caller may register it. Errors and warnings name the fields of the request.
 pub(super) fn parse(call: &Call, id: &str, request: &RunRequest) -> Result<Parsed, ApiError> {
     let parsed = job_json::from_request(call, Capability::RegisterJob, job(id, request)?)
-        .map_err(|error| ApiError { message: with_request_fields(&error.message), ..error })?;
+        .map_err(|error| ApiError { message: with_request_fields(&with_advice_for_runs(&error.message)), ..error })?;
     let of_job = parsed.warnings.iter().map(|warning| with_request_fields(warning));
     Ok(Parsed { job: parsed.job, warnings: rules::warning(request).into_iter().chain(of_job).collect() })
 }
 
 /// The job in the API's form. A retry is a new allocation, so its output and its result directory begin empty.
 fn job(id: &str, request: &RunRequest) -> Result<Value, ApiError> {
-    let mut config = json!({"image": request.image});
+    let is_process = request.image.is_empty();
+    let mut config = if is_process { json!({}) } else { json!({"image": request.image}) };
     if let Some((program, arguments)) = request.command.split_first() {
         config["command"] = json!(program);
         config["args"] = json!(arguments);
     }
     let mut task = json!({
         "Name": NAME,
-        "Driver": "docker",
+        "Driver": if is_process { "exec" } else { "docker" },
         "Config": config,
         "Env": request.env,
         "Resources": {"CPU": request.cpu, "MemoryMB": request.memory_mb},
@@ -129,6 +132,11 @@ fn add_volumes(group: &mut Value, request: &RunRequest) {
     }
 }
 
+/// A run cannot have a `network` block, which the refusal of a process in the node's network advises.
+fn with_advice_for_runs(message: &str) -> String {
+    message.replace("job.group[run].task[run].driver needs", "a run without Image needs").replace(ADVICE_FOR_JOBS, "an Image")
+}
+
 /// Rewrites the problems of the job, one on each line, so that they name the fields of the request.
 pub(super) fn with_request_fields(problems: &str) -> String {
     let lines: Vec<String> = problems.lines().map(with_request_field).collect();
@@ -155,6 +163,7 @@ mod tests {
     fn an_image_gives_a_valid_job_without_warnings() {
         for body in [
             json!({"Image": "python:3"}),
+            json!({"Command": ["echo", "a"]}),
             json!({"Image": "python:3", "Command": ["python", "-c", "print(6 * 7)"]}),
             json!({"Image": "python:3", "Timeout": "1m", "Retries": 100, "RetryExitCodes": [75], "CPU": 50, "MemoryMB": 64, "Priority": 70}),
         ] {

@@ -85,7 +85,7 @@ async fn dispatch(call: &Call, request: RunRequest) -> Result<Started, ApiError>
 
 async fn register(call: &Call, request: &RunRequest) -> Result<Started, ApiError> {
     if !request.idempotency_token.is_empty() {
-        let problem = "idempotency_token cannot be used with Image: send the header X-Pannier-Request-Id, or start a batch";
+        let problem = "idempotency_token cannot be used without Job: send the header X-Pannier-Request-Id, or start a batch";
         return Err(ApiError::bad_request(problem));
     }
     // The archive relies on IDs that sort by time. The suffix is the same in each attempt of this request, but the time is not.

@@ -80,7 +80,7 @@ fn prepare(call: &Call) -> Result<Prepared, ApiError> {
     let mut run_of = |entry: Value| -> Result<BatchRun, ApiError> {
         let request = defaults.complete(entry, &namespace)?;
         if request.job != job {
-            return Err(ApiError::bad_request("all runs of a batch must have the same Job, or all an Image; start several batches"));
+            return Err(ApiError::bad_request("all runs of a batch must have the same Job, or none; start several batches"));
         }
         let idempotency_token = optional_text(&request.idempotency_token);
         let parameters = if job.is_empty() { templates.add_run(request)? } else { dispatched(&state, &namespace, request, &mut bytes)? };

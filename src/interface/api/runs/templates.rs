@@ -26,6 +26,8 @@ pub(super) struct Templates<'a> {
     pub warnings: BTreeSet<String>,
 }
 
+const PLACEHOLDER_COMMAND: &str = "false";
+
 /// Runs with the same shape share a template.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Shape {
@@ -48,6 +50,10 @@ impl Shape {
         let mut template = with_parameters_of(self.fixed.clone(), defaults.clone());
         if !self.has_command {
             template.command.clear();
+        }
+        // A process cannot do without a command. Each run that differs from the defaults has its own.
+        if template.image.is_empty() && template.command.is_empty() {
+            template.command = vec![PLACEHOLDER_COMMAND.to_owned()];
         }
         if !self.has_stdin {
             template.stdin.clear();

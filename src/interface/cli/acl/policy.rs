@@ -8,6 +8,7 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::jobs::jobspec_input::read_source;
 use crate::output::{note, print, show};
+use crate::output::{print_json, print_verbatim};
 use crate::style::Style;
 use crate::table::{Pairs, Table, section};
 use pannier_wire::types::acl::{AclPolicy, JobAcl};
@@ -46,7 +47,11 @@ impl Command {
             Self::Info(args) => {
                 let session = args.connection.open()?;
                 let policy = session.client.acl_policy(&args.name).await?;
-                show(args.json, &policy, || describe(&policy, session.style))?;
+                if args.json {
+                    print_json(&policy)?;
+                } else {
+                    print_verbatim(&describe(&policy, session.style))?;
+                }
             }
             Self::Delete(args) => {
                 args.connection.open()?.client.delete_acl_policy(&args.name).await?;

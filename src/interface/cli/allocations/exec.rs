@@ -1,6 +1,6 @@
 //! `alloc exec`: run a command inside a running task.
 
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -18,6 +18,7 @@ use crate::exit::{Exit, Outcome};
 use crate::local_view::Scope;
 use crate::output::{note, print_bytes};
 use crate::sites::choice::Place;
+use crate::terminal::Stream;
 use pannier_client::{ExecInputs, ExecOutputs};
 
 /// Interval of heartbeats to the agent.
@@ -81,9 +82,9 @@ pub fn escape_character(text: &str) -> anyhow::Result<Option<u8>> {
 impl ExecArgs {
     pub async fn run(self) -> Outcome {
         let escape = escape_character(&self.escape)?;
-        let is_terminal = io::stdin().is_terminal();
+        let is_terminal = Stream::Input.is_terminal();
         let is_interactive = self.interactive.unwrap_or(true);
-        let has_terminal = self.tty.unwrap_or(is_interactive && is_terminal && io::stdout().is_terminal());
+        let has_terminal = self.tty.unwrap_or(is_interactive && is_terminal && Stream::Output.is_terminal());
         if has_terminal && is_interactive && !is_terminal {
             bail!("standard input is no terminal: leave -t out, or use -t=false");
         }

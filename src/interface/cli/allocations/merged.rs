@@ -7,7 +7,8 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
 use super::tail::From;
-use crate::output::{note, print};
+use crate::output::note;
+use crate::output::print_verbatim;
 use crate::progress::short;
 use crate::resolve::JobTarget;
 use crate::style::{Paint, Style};
@@ -70,7 +71,7 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
     loop {
         tokio::select! {
             Some(event) = events.recv() => if let OutputEvent::Line { name, colour, line } = event {
-                print(&format_line(&name, colour, &line, style))?;
+                print_verbatim(&format_line(&name, colour, &line, style))?;
             },
             // This may have been the last stream.
             Some(_) = readers.join_next() => {}
@@ -218,7 +219,7 @@ async fn print_in_order(events: &mut Receiver<OutputEvent>, count: usize, from: 
     };
     let text: String = lines[skipped..].iter().map(|(name, colour, line)| format_line(name, *colour, line, style) + "\n").collect();
     if !text.is_empty() {
-        print(&text)?;
+        print_verbatim(&text)?;
     }
     Ok(())
 }

@@ -189,7 +189,7 @@ impl StatusArgs {
             "Memory",
             match used {
                 Some(used) => {
-                    format!("{}/{} MiB{memory_max}", human_size(used.memory_stats.usage.max(used.memory_stats.rss)), given.memory.memory_mb)
+                    format!("{}/{} MiB{memory_max}", human_size(used.memory_stats.shown()), given.memory.memory_mb)
                 }
                 None => format!("{} MiB{memory_max}", given.memory.memory_mb),
             },

@@ -3,7 +3,6 @@
 mod projects;
 mod report;
 
-use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -14,8 +13,10 @@ use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::follow;
 use crate::jobs::jobspec_input;
+use crate::output::print_verbatim;
 use crate::output::{self, is_closed_pipe, note, print, print_json};
 use crate::style::printable;
+use crate::terminal::Stream;
 use pannier_client::{ApiRequest, Client, ClientError};
 use pannier_gitops::apply::{self, Api, Failure, Method, Plan, Request, Response, Written};
 use pannier_gitops::directory::{self, Directory, Options, Shell};
@@ -203,10 +204,10 @@ impl ApplyArgs {
         for skipped in &report.directory.skipped {
             note(&printable(&format!("Skipped {}: {}", skipped.file, skipped.reason)));
         }
-        let colour = std::io::stderr().is_terminal();
+        let colour = Stream::Error.has_colour();
         report.plan.problems.iter().for_each(|problem| note(&problem.render(colour)));
         if self.markdown {
-            print(&report.markdown())?;
+            print_verbatim(&report.markdown())?;
         } else if report.plan.has_errors() {
             report.removed().for_each(|line| note(&line));
         }

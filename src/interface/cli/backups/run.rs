@@ -1,6 +1,6 @@
 //! Follows a backup or a restore to its end.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
@@ -10,6 +10,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{note, show};
 use crate::progress::short;
 use crate::style::printable;
+use crate::terminal::Stream;
 use crate::time;
 use pannier_client::{Client, ClientError};
 use pannier_util::byte_size::human_size;
@@ -101,7 +102,7 @@ impl Waiting {
             return Ok(Exit::Ok);
         }
         let ended = wait(client, started, place, self.json).await;
-        if io::stderr().is_terminal() {
+        if Stream::Error.is_terminal() {
             write!(io::stderr(), "\r\x1b[K")?;
         }
         let status = ended?;
@@ -173,7 +174,7 @@ async fn wait(client: &Client, started: &BackupStarted, place: Place, is_quiet: 
         match place.status(client, &started.volume_id).await {
             Ok(status) => {
                 let Some(run) = status.run.as_ref().filter(|run| run.start_time == started.start_time) else { return Ok(status) };
-                if !is_quiet && io::stderr().is_terminal() {
+                if !is_quiet && Stream::Error.is_terminal() {
                     write!(io::stderr(), "\r\x1b[K{}", progress_line(run))?;
                 } else if !is_quiet && run.step != step {
                     note(&progress_line(run));

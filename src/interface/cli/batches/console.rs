@@ -1,9 +1,10 @@
 //! Keeps the messages of a command apart from the output of runs, which need not end with a line break.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::output;
+use crate::terminal::Stream;
 
 /// Whether the output of a run has left an unfinished line where the messages appear.
 static IS_LINE_OPEN: AtomicBool = AtomicBool::new(false);
@@ -15,7 +16,7 @@ static IS_LINE_OPEN: AtomicBool = AtomicBool::new(false);
 pub fn print_output(stdout: &[u8], stderr: &[u8]) -> io::Result<()> {
     if !stdout.is_empty() {
         output::print_bytes(stdout)?;
-        if io::stdout().is_terminal() {
+        if Stream::Output.is_terminal() {
             IS_LINE_OPEN.store(!stdout.ends_with(b"\n"), Ordering::Relaxed);
         }
     }

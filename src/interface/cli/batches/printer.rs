@@ -10,7 +10,7 @@ use super::lines::{Line, VARIABLE};
 use crate::exit::Exit;
 use crate::jobs::result_files::{self, Receipt};
 use crate::jobs::{result, runs};
-use crate::output::print;
+use crate::output::print_verbatim;
 use crate::style::printable;
 use pannier_client::Client;
 use pannier_util::percent;
@@ -90,7 +90,7 @@ impl<'a> Printer<'a> {
         self.tally.unfinished += u32::from(is_unfinished(run));
         self.tally.unsuccessful += u32::from(!is_unfinished(run) && run.status != RunStatus::Succeeded);
         if self.flags.json {
-            print(&serde_json::to_string(run)?)?;
+            print_verbatim(&serde_json::to_string(run)?)?;
         } else {
             let stdout = exact_bytes(run.stdout.as_deref(), &run.stdout_base64);
             let stderr = exact_bytes(run.stderr.as_deref(), &run.stderr_base64);

@@ -1,6 +1,5 @@
 //! Waits for the end of a batch, and shows its counts meanwhile.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -9,6 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::console::note;
 use super::render;
 use crate::style::printable;
+use crate::terminal::Stream;
 use crate::wait::retry;
 use pannier_client::{Client, ClientError, RunFilter};
 use pannier_wire::types::run::Batch;
@@ -73,7 +73,7 @@ pub async fn until_ended(client: &Client, mut batch: Batch, deadline: Option<Ins
 
 async fn follow(client: &Client, batch: &mut Batch, shows_progress: bool) -> Result<(), ClientError> {
     let id = batch.id.clone();
-    let interval = if std::io::stderr().is_terminal() { TERMINAL_INTERVAL } else { LOG_INTERVAL };
+    let interval = if Stream::Error.is_terminal() { TERMINAL_INTERVAL } else { LOG_INTERVAL };
     let mut last_line = String::new();
     let mut next_line = Instant::now();
     let mut next_query = Instant::now();

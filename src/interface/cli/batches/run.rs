@@ -1,6 +1,5 @@
 //! `batch run`: one run for each line of standard input or each combination of lists, as with GNU parallel.
 
-use std::io::IsTerminal as _;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,6 +19,7 @@ use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::jobs::dispatch_inputs;
 use crate::output::print;
+use crate::terminal::Stream;
 use crate::wait::retry;
 use crate::{resolve, stdin};
 use pannier_client::{Client, ClientError, ResultOrder};
@@ -28,9 +28,10 @@ use pannier_wire::types::run::{Batch, BatchRequest, RunRequest};
 
 /// Run a command once for each line of standard input, and print the outputs in order
 #[derive(Args)]
-#[command(group(ArgGroup::new("work").required(true).args(["image", "job"])))]
+#[command(group(ArgGroup::new("work").required(true).multiple(true).args(["image", "job", "command"])))]
 #[command(after_help = "\
 Examples:
+  pannier batch run -- echo {} ::: a b
   pannier batch run -image alpine -- sh -c 'echo $((LINE * LINE))' < numbers.txt
   pannier batch run -image curlimages/curl -max-running 4 -max-failures 10 -- -sI https://{}/ < hosts.txt
   pannier batch run -image alpine -- echo {1} {2} ::: a b ::: 1 2
@@ -51,8 +52,8 @@ A run's output is printed after its end. `pannier alloc logs -f -job RUN` shows 
 
 Ctrl-C cancels the batch. The exit code is 1 unless all runs succeed, and 2 if they do but output or files are missing.")]
 pub struct RunArgs {
-    /// Container image of the runs
-    #[arg(long, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
+    /// Container image of the runs; without it, a program of the nodes runs under the `exec` driver
+    #[arg(long, value_name = "IMAGE", conflicts_with = "job", value_parser = NonEmptyStringValueParser::new())]
     image: Option<String>,
     /// Id of a parameterized job, or the beginning of it
     #[arg(long, value_name = "JOB", value_parser = NonEmptyStringValueParser::new())]
@@ -141,7 +142,7 @@ impl RunArgs {
     async fn print_results(&self, client: &Client, batch: &Batch, lines: &[Line<'_>], interrupts: &mut Interrupts) -> Outcome {
         note(&format!("Started {}", batch.id));
         let mut printer = Printer::new(client, &self.output, lines);
-        printer.suggests_memory_flag = self.image.is_some();
+        printer.suggests_memory_flag = self.job.is_none();
         let printing = Box::pin(results::print_until_ended(client, batch, ResultOrder::InTurn, printer));
         if let Some(outcome) = interrupts.until_first(printing).await {
             return outcome;
@@ -153,9 +154,9 @@ impl RunArgs {
 
 async fn read_input() -> anyhow::Result<String> {
     ensure!(
-        !std::io::stdin().is_terminal(),
+        !Stream::Input.is_terminal(),
         "standard input is a terminal: send a line for each run through a pipe or from a file, as in \
-         `seq 1 10 | pannier batch run -image alpine -- echo`"
+         `seq 1 10 | pannier batch run -- echo`"
     );
     let bytes = stdin::read_to_end().await.context("cannot read standard input")?;
     text_file::source(&bytes).context("cannot read standard input")

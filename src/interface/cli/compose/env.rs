@@ -1,7 +1,6 @@
 //! `compose env`: the variables that the cluster keeps for a project.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal as _;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
@@ -15,6 +14,7 @@ use crate::exit::{Exit, Outcome};
 use crate::jobs::jobspec_input::report;
 use crate::output::{note, print, show};
 use crate::table::Table;
+use crate::terminal::Stream;
 use pannier_client::{Client, VariableChanged};
 use pannier_compose::{Project, ProjectVariables, Variable};
 use pannier_wire::types::project::ReleaseRequest;
@@ -165,7 +165,7 @@ impl SetArgs {
         let changes = ProjectVariables(stored.clone()).changes_in(Path::new(file), &options);
         let (ProjectVariables(mut values), warnings) = changes.map_err(|problems| report(file, &problems))?;
         for warning in warnings {
-            note(&warning.render(std::io::stderr().is_terminal()));
+            note(&warning.render(Stream::Error.has_colour()));
         }
         for name in values.keys().filter(|name| !ProjectVariables::is_name(name)) {
             note(&format!("warning: {name} is not stored, so keep it in {file}; {NAME_RULE}"));

@@ -12,7 +12,8 @@ use super::names::full_name;
 use super::service_state::{has_ended, task};
 use crate::exit::{Exit, Outcome};
 use crate::logs::pages;
-use crate::output::{note, print};
+use crate::output::note;
+use crate::output::print_verbatim;
 use crate::style::printable;
 use crate::wait::retry;
 use pannier_client::{Client, ClientError};
@@ -76,7 +77,7 @@ impl EventsArgs {
             earlier = current;
             for event in events.iter().filter(|event| self.includes(event.at) && !seen.contains(&event.key())) {
                 let line = if self.json { serde_json::to_string(event)? } else { event.line() };
-                print(&line)?;
+                print_verbatim(&line)?;
             }
             if is_last {
                 return Ok(Exit::Ok);

@@ -1,6 +1,5 @@
 //! The flags that select a project. Every verb has them; `argv` moves those that stand before the verb.
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::{Once, OnceLock};
 
@@ -10,6 +9,7 @@ use clap::Args;
 use crate::connection::Connection;
 use crate::jobs::jobspec_input::{read_source, report};
 use crate::output::note;
+use crate::terminal::Stream;
 use pannier_client::Client;
 use pannier_compose::{Options, Project, ProjectVariables, Target};
 
@@ -66,7 +66,7 @@ pub fn read(options: &Options) -> anyhow::Result<Project> {
 }
 
 pub fn print_warnings(project: &Project) {
-    let colour = std::io::stderr().is_terminal();
+    let colour = Stream::Error.has_colour();
     project.warnings.iter().for_each(|warning| note(&warning.render(colour)));
 }
 

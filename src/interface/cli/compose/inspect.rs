@@ -74,7 +74,8 @@ impl StatsArgs {
                 let used =
                     if is_running(row) { session.client.allocation_stats(&row.id).await?.resource_usage } else { Default::default() };
                 let name = full_name(&project, &row.task_group, number(row));
-                let usage = Usage { name, cpu: format!("{:.2}%", used.cpu_stats.percent), mem_usage: human_size(used.memory_stats.usage) };
+                let usage =
+                    Usage { name, cpu: format!("{:.2}%", used.cpu_stats.percent), mem_usage: human_size(used.memory_stats.shown()) };
                 table.row([&usage.name, &usage.cpu, &usage.mem_usage].map(|text| Cell::from(text.as_str())));
                 usages.push(usage);
             }

@@ -1,6 +1,6 @@
 //! Connects the user's streams and signals with the command of `run` or `exec`.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self};
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
@@ -10,6 +10,7 @@ use crate::allocations::channel::RemoteTask;
 use crate::allocations::exec::{attach, switch};
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
+use crate::terminal::Stream;
 use pannier_util::builtin::Adjusted;
 use pannier_wire::types::allocation::AllocationSignalRequest;
 
@@ -34,7 +35,7 @@ pub struct StreamFlags {
 
 impl StreamFlags {
     pub fn has_terminal(&self) -> bool {
-        !self.no_tty && self.tty != Some(false) && io::stdin().is_terminal() && io::stdout().is_terminal()
+        !self.no_tty && self.tty != Some(false) && Stream::Input.is_terminal() && Stream::Output.is_terminal()
     }
 
     pub fn is_interactive(&self) -> bool {

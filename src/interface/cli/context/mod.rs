@@ -148,6 +148,6 @@ fn list(json: bool) -> anyhow::Result<()> {
     for row in &rows {
         table.row([(&row.name).into(), row.current.into(), (&row.address).into(), (&row.namespace).into(), row.has_token.into()]);
     }
-    let style = Style::detect(false, false, |name: &str| std::env::var(name).ok());
+    let style = Style::of_output();
     show(json, &rows, || table.render_or("No contexts: `pannier context add NAME URL` stores one", style))
 }

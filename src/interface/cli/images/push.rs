@@ -1,7 +1,7 @@
 //! `image push`: sends an image to the cluster.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
+use std::io::{self};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
@@ -11,6 +11,7 @@ use super::{Builder, upload};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_json};
+use crate::terminal::Stream;
 use pannier_images::Reference;
 use pannier_images::export::{self, ExportedImage};
 use pannier_model::pushed_image::short_name;
@@ -81,7 +82,7 @@ pub fn checked_name(name: &str) -> anyhow::Result<String> {
 
 fn read(source: &str) -> anyhow::Result<Vec<ExportedImage>> {
     if source == "-" {
-        ensure!(!io::stdin().is_terminal(), "the standard input is a terminal: use `docker save NAME | pannier image push -`");
+        ensure!(!Stream::Input.is_terminal(), "the standard input is a terminal: use `docker save NAME | pannier image push -`");
         return export::read_stream(&mut io::stdin().lock()).context("cannot read the standard input");
     }
     let path = Path::new(source);

@@ -1,6 +1,6 @@
 //! Sends one image to the cluster.
 
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::output::note;
+use crate::terminal::Stream;
 use pannier_client::{Client, ClientError};
 use pannier_images::export::{ExportedImage, ExportedPart};
 use pannier_util::byte_size::human_size;
@@ -77,7 +78,7 @@ async fn push_as(client: &Client, variants: &[ExportedImage], common: &ImagePush
         missing.len() < count
     };
     let wanted: Vec<&ExportedPart> = parts().filter(is_first_of_missing).collect();
-    let mut progress = Progress { done: 0, total: wanted.iter().map(|part| part.size()).sum(), is_shown: io::stderr().is_terminal() };
+    let mut progress = Progress { done: 0, total: wanted.iter().map(|part| part.size()).sum(), is_shown: Stream::Error.is_terminal() };
     let mut sent_bytes = 0;
     for part in &wanted {
         let sent = Box::pin(send_with_retries(client, &node.node_id, part, &progress)).await;

@@ -11,6 +11,7 @@ use crate::output::{note, print, show};
 use crate::stdin;
 use crate::style::{Paint, Style, printable};
 use crate::table::{Cell, Table};
+use crate::terminal::Stream;
 use crate::time::ago;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::ingress_address::{DnsZone, DnsZoneRequest};
@@ -114,7 +115,7 @@ impl AddArgs {
         let session = self.connection.open()?;
         let mut secret = String::new();
         if self.provider != "program" && (self.provider != "rfc2136" || self.key.is_some()) {
-            if std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+            if Stream::Input.is_terminal() {
                 note("Type the secret, then Enter and Ctrl-D.");
             }
             secret = stdin::read_text().await?;

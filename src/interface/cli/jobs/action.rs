@@ -1,7 +1,5 @@
 //! `job action`: run a command that a job's task defines.
 
-use std::io::{self, IsTerminal as _};
-
 use clap::{ArgAction, Args};
 
 use crate::allocations::exec::{attach, escape_character, switch};
@@ -10,6 +8,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::print;
 use crate::resolve;
 use crate::table::Table;
+use crate::terminal::Stream;
 
 /// Run an action of a job's task inside it, or list the actions
 #[derive(Args)]
@@ -61,7 +60,7 @@ impl ActionArgs {
             return Ok(Exit::Ok);
         };
         let is_interactive = self.interactive.unwrap_or(true);
-        let has_terminal = self.tty.unwrap_or(is_interactive && io::stdin().is_terminal() && io::stdout().is_terminal());
+        let has_terminal = self.tty.unwrap_or(is_interactive && Stream::Input.is_terminal() && Stream::Output.is_terminal());
         let alloc = match &self.alloc {
             Some(prefix) => Some(resolve::allocation(&session, prefix).await?),
             None => None,

@@ -75,7 +75,7 @@ impl Problems {
         let mut problems = Vec::new();
         for (index, problem) in condition.problems.iter().enumerate() {
             let has_errors = index < MAX_FETCHED && matches!(problem.kind, ProblemKind::Failed | ProblemKind::Restarting);
-            let errors = if has_errors { last_errors(client, problem).await } else { String::new() };
+            let errors = if has_errors { last_lines(client, &problem.alloc_id, &problem.task, "stderr").await } else { String::new() };
             problems.push((problem.clone(), errors));
         }
         Self(problems)
@@ -111,15 +111,23 @@ impl Problems {
     }
 }
 
-async fn last_errors(client: &Client, problem: &JobProblem) -> String {
-    if problem.alloc_id.is_empty() || problem.task.is_empty() {
+/// The last lines of a task's standard error, or else of its standard output, each with a margin.
+pub async fn last_output(client: &Client, allocation: &str, task: &str) -> Vec<String> {
+    let mut text = last_lines(client, allocation, task, "stderr").await;
+    if text.trim().is_empty() {
+        text = last_lines(client, allocation, task, "stdout").await;
+    }
+    text.lines().map(|line| format!("  | {}", printable(line))).collect()
+}
+
+async fn last_lines(client: &Client, allocation: &str, task: &str, stream: &'static str) -> String {
+    if allocation.is_empty() || task.is_empty() {
         return String::new();
     }
     let from = tail::From::LastLines(LINES);
-    let request =
-        LogRequest { task: problem.task.clone(), stream: "stderr", follow: false, bytes_from_end: from.bytes_from_end(), times: false };
+    let request = LogRequest { task: task.to_owned(), stream, follow: false, bytes_from_end: from.bytes_from_end(), times: false };
     let read = async {
-        let mut frames = client.logs(&problem.alloc_id, &request).await.ok()?;
+        let mut frames = client.logs(allocation, &request).await.ok()?;
         tail::last_text(&mut frames, LINES).await.ok()
     };
     tokio::time::timeout(RESPONSE_TIMEOUT, read).await.ok().flatten().unwrap_or_default()

@@ -91,7 +91,7 @@ fn cause(check: &CheckResult) -> String {
     }
 }
 
-fn giving_up(group: &DeploymentState, now: Timestamp) -> String {
+pub fn giving_up(group: &DeploymentState, now: Timestamp) -> String {
     let when = match group.require_progress_by.as_deref().and_then(Timestamp::from_rfc3339).filter(|_| group.progress_deadline > 0) {
         Some(due) => format!("by {}, in {} (progress_deadline)", time::at(due.0), time::span(due.since(now).as_secs())),
         None => "when the allocation's healthy_deadline is over".to_owned(),

@@ -7,7 +7,8 @@ use serde_json::json;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::nomad;
-use crate::output::{note, print, print_json};
+use crate::output::{note, print_json};
+use crate::output::{note_verbatim, print_verbatim};
 use crate::resolve;
 use pannier_util::shell;
 use pannier_wire::types::job::JobSubmission;
@@ -57,7 +58,7 @@ impl InspectArgs {
         };
         if self.hcl {
             let submission = client.job_submission(&id, job.version).await?;
-            print(&submission.source)?;
+            print_verbatim(&submission.source)?;
             if self.with_vars {
                 note_variables(&submission);
             }
@@ -79,9 +80,9 @@ fn note_variables(submission: &JobSubmission) {
         note("The job was submitted without variables");
     }
     for (name, value) in &submission.variable_flags {
-        note(&format!("-var {}", shell::quoted(&format!("{name}={value}"))));
+        note_verbatim(&format!("-var {}", shell::quoted(&format!("{name}={value}"))));
     }
     if !submission.variables.is_empty() {
-        note(&format!("-var-file with:\n{}", submission.variables.trim_end()));
+        note_verbatim(&format!("-var-file with:\n{}", submission.variables.trim_end()));
     }
 }

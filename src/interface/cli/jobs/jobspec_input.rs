@@ -2,7 +2,7 @@
 //! name the file and its lines, and no agent is needed.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal as _, Read as _};
+use std::io::Read as _;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::local_files::LocalFiles;
 use crate::output::note;
+use crate::terminal::Stream;
 use pannier_client::Client;
 use pannier_jobspec::json::shape::names_node_pool;
 use pannier_jobspec::json::shape::{is_api_job, json_names_node_pool};
@@ -147,7 +148,7 @@ fn parse(args: &JobspecArgs, namespace: Option<&str>, mut source: String, target
         errors.extend(parsed.unknown_fields);
         return Err(report("the job file", &errors));
     }
-    let colour = std::io::stderr().is_terminal();
+    let colour = Stream::Error.has_colour();
     let mut printed = Vec::new();
     for warning in parsed.warnings.iter().chain(&parsed.unknown_fields).chain(&warnings) {
         // The conversion has printed them, with the lines of the Compose file.
@@ -176,7 +177,7 @@ fn is_for_kubernetes(source: &str) -> bool {
 
 /// Combines the problems of an input file, with their locations, into one error.
 pub fn report(file: &str, problems: &[Diagnostic]) -> anyhow::Error {
-    let colour = std::io::stderr().is_terminal();
+    let colour = Stream::Error.has_colour();
     let rendered: Vec<String> = problems.iter().map(|problem| problem.render(colour)).collect();
     anyhow!("{file} cannot be used\n\n{}", rendered.join("\n\n"))
 }

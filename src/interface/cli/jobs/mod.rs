@@ -20,6 +20,8 @@ mod followed_tags;
 pub mod history;
 pub mod init;
 pub mod inspect;
+pub mod instance_state;
+mod instance_table;
 pub(crate) mod instances;
 pub(crate) mod jobspec_input;
 pub mod list;

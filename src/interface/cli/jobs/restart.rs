@@ -3,7 +3,6 @@
 pub mod monitor;
 pub mod only_instances;
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -12,9 +11,12 @@ use clap::Args;
 use self::monitor::{Ending, InterruptNote, Monitor};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
+use crate::follow;
+use crate::output::print;
 use crate::output::{note, print_json, show};
 use crate::progress::short;
 use crate::sites::choice::Place;
+use crate::terminal::Stream;
 use crate::{nomad, resolve, stdin};
 use pannier_client::Client;
 use pannier_model::restart::BatchSize;
@@ -176,7 +178,7 @@ impl RestartArgs {
     fn pause(&self) -> anyhow::Result<Option<Duration>> {
         match self.batch_wait.as_str() {
             "ask" if self.yes => Ok(Some(Duration::ZERO)),
-            "ask" if std::io::stdin().is_terminal() => Ok(None),
+            "ask" if Stream::Input.is_terminal() => Ok(None),
             "ask" => bail!("-batch-wait=ask needs a terminal: give a duration, or -yes"),
             text => go_duration::parse(text).map(Some).context("-batch-wait"),
         }
@@ -201,8 +203,12 @@ impl RestartArgs {
     }
 
     async fn follow(&self, client: &Client, monitor: &mut Monitor<'_>) -> Outcome {
+        let clock = follow::Clock::start();
         let line = |instance: &RestartedInstance, is_replaced: bool| {
             let result = if is_replaced { "was replaced" } else { "runs again" };
+            if follow::shows_timeline(self.verbose) && !self.json {
+                return Some(clock.line(&format!("{}[{}]", instance.task_group, instance.index), result, None));
+            }
             let shown = if self.verbose { instance.alloc_id.as_str() } else { short(&instance.alloc_id) };
             (!self.json).then(|| format!("Allocation {shown:?} {result}"))
         };
@@ -238,8 +244,12 @@ impl RestartArgs {
                 bail!("job {:?} was not restarted completely. {problem}", monitor.restart.job_id)
             }
             _ if has_failures || ending != Ending::Complete => self.report(monitor, Exit::NotAchieved).await,
-            // The lines of the allocations have said everything.
-            Ending::Complete if !self.json && monitor.restart.count(&RestartPhase::Done) > 0 => Ok(Exit::Ok),
+            Ending::Complete if !self.json && monitor.restart.count(&RestartPhase::Done) > 0 => {
+                if !nomad::is_active() {
+                    print(&format!("Job {:?} has restarted.", monitor.restart.job_id))?;
+                }
+                Ok(Exit::Ok)
+            }
             _ => self.report(monitor, Exit::Ok).await,
         }
     }

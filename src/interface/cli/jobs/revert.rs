@@ -90,7 +90,7 @@ impl RevertArgs {
             && let Some(mut release) = Box::pin(new_rollback(&client, &before)).await?
         {
             if !response.eval_id.is_empty() {
-                return Box::pin(release.follow_evaluation(&session, &response.eval_id, self.verbose)).await;
+                return Box::pin(release.follow_evaluation(&session, &response.eval_id, self.verbose)).await?.print();
             }
             Box::pin(release.verdict(&session)).await?;
         }

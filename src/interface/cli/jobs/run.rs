@@ -12,6 +12,7 @@ use crate::wait::{AwaitedJob, WaitFlags};
 use crate::{follow, ingress};
 use pannier_client::ClientError;
 use pannier_util::clock::Timestamp;
+use pannier_util::shell::namespace_flag;
 use pannier_wire::KnownError;
 use pannier_wire::types::job::JobRegisterRequest;
 use pannier_wire::types::job_fields::JobDocument;
@@ -39,7 +40,7 @@ pub struct RunArgs {
     /// Return as soon as the job is accepted, printing the evaluation's id
     #[arg(long)]
     detach: bool,
-    /// Show ids in full
+    /// Show evaluations and allocations with their full ids, also on a terminal
     #[arg(long)]
     verbose: bool,
     /// Print the job as JSON instead of submitting it
@@ -141,18 +142,18 @@ impl RunArgs {
             print(&format!("Job registration successful\nEvaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        let exit = match &mut release {
+        let verdict = match &mut release {
             Some(release) => Box::pin(release.follow_evaluation(&session, &response.eval_id, self.verbose)).await?,
-            None => follow::evaluation(&session, &response.eval_id, self.verbose).await?,
+            None => follow::until_verdict(&session, &response.eval_id, self.verbose).await?,
         };
         if response.is_unchanged() {
             print_unchanged(&session, &input, &response.eval_id).await?;
         }
-        if exit == Exit::Ok {
+        if verdict.exit == Exit::Ok {
             print_routes(&session, &input).await?;
             print_backups(&session, &input).await?;
         }
-        Ok(exit)
+        verdict.print()
     }
 }
 
@@ -185,23 +186,27 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
     if !session.client.evaluation_allocations(evaluation).await?.is_empty() {
         return Ok(());
     }
+    let flag = session.client.namespace().map(namespace_flag).unwrap_or_default();
     let summary = session.client.job_summary(id).await?;
     let condition = summary.condition.unwrap_or_default();
     if let Some(failure) = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Deployment) {
-        let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop {id}"));
+        let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop{flag} {id}"));
         let advice = format!("Correct the cause and submit the job again, or run `{back}`");
         return Ok(print(&format!("Job {id:?} is unchanged, and {}\n{advice}", failure.message))?);
     }
     let text = match condition.status {
+        ConditionStatus::Failed if condition.problems.iter().any(|problem| !problem.next_try.is_empty()) => {
+            format!("Job {id:?} is unchanged")
+        }
         ConditionStatus::Asleep => format!("Job {id:?} is unchanged and asleep: the next request starts an instance"),
         ConditionStatus::Failed if condition.finished_at != 0 && !summary.steps.is_empty() => {
-            format!("Job {id:?} is unchanged and has failed; `pannier job retry {id}` repeats what has failed or was skipped")
+            format!("Job {id:?} is unchanged and has failed; `pannier job retry{flag} {id}` repeats what has failed or was skipped")
         }
         ConditionStatus::Complete | ConditionStatus::Failed if condition.finished_at != 0 => {
             let why = condition.problems.first().map(|problem| format!(" ({})", problem.message)).unwrap_or_default();
-            format!("Job {id:?} is unchanged and has already ended{why}; `pannier job start {id}` runs it again")
+            format!("Job {id:?} is unchanged and has already ended{why}; `pannier job start{flag} {id}` runs it again")
         }
-        _ => format!("Job {id:?} is unchanged: nothing was restarted; `pannier job restart {id}` restarts it"),
+        _ => format!("Job {id:?} is unchanged: nothing was restarted; `pannier job restart{flag} {id}` restarts it"),
     };
     Ok(print(&text)?)
 }

@@ -17,10 +17,10 @@ use crate::jobs::failures;
 use crate::jobs::steps::Steps;
 use crate::local_view::Scope;
 use crate::output::{print, print_json};
-use crate::progress::short;
-use crate::style::{Style, printable};
+use crate::progress::{deployment_ended_or_waits, short};
+use crate::style::{Paint, Style, printable};
 use crate::table::{Cell, Pairs, Table, section};
-use crate::{ingress, nomad, resolve, time, usage_history};
+use crate::{follow, ingress, nomad, resolve, time, usage_history, wrap};
 use pannier_client::{Client, VolumeQuery};
 use pannier_model::actor::ActorKind;
 use pannier_model::condition::ConditionKind;
@@ -66,7 +66,7 @@ pub struct StatusArgs {
     /// The time that -stats covers: an hour without it, at most 192h
     #[arg(long, value_name = "DURATION", requires = "stats")]
     pub range: Option<String>,
-    /// Show ids in full, and all steps of a large workflow
+    /// Show all facts and allocations, ids in full, and all steps of a large workflow
     #[arg(long)]
     pub verbose: bool,
     /// Print JSON
@@ -257,7 +257,11 @@ impl StatusArgs {
             facts.add("Release", number);
         }
         facts.add_some("Rollback", &report.rollback);
-        let mut text = format!("{}\n", facts.render(style));
+        let is_brief = follow::shows_timeline(self.verbose) && !self.short;
+        let mut text = match &report.summary.condition {
+            Some(condition) if is_brief => heading(&report.job, condition, &facts, style),
+            _ => format!("{}\n", facts.render(style)),
+        };
         if self.short {
             return text;
         }
@@ -281,7 +285,7 @@ impl StatusArgs {
             text.push_str(&section(style, "Steps", &steps.render(style, now)));
         }
         let shown = steps.shown_groups();
-        if shown.is_none() {
+        if shown.is_none() && !is_brief {
             text.push_str(&section(style, "Summary", &summary_table(&report.summary).render(style)));
         }
         let scaling = super::scaling_events::latest_table(&report.job, &report.scaling);
@@ -303,16 +307,37 @@ impl StatusArgs {
         if let Some(failing) = latest.filter(|evaluation| is_waiting && !evaluation.failed_tg_allocs.is_empty()) {
             text.push_str(&section(style, "Placement Failure", &failures::render(&failing.failed_tg_allocs)));
         }
-        if let Some(deployment) = &report.deployment {
+        if let Some(deployment) = report.deployment.as_ref().filter(|deployment| !is_brief || is_worth_showing(deployment)) {
             text.push_str(&section(style, "Latest Deployment", &render_deployment(deployment, self.verbose, style)));
         }
         let of_shown: Option<Vec<_>> =
             shown.map(|groups| report.allocations.iter().filter(|row| groups.contains(&&row.task_group)).cloned().collect());
-        let table = allocation_table(of_shown.as_ref().unwrap_or(&report.allocations), self.verbose, now);
+        let rows = of_shown.as_ref().unwrap_or(&report.allocations);
+        if is_brief && !self.all_allocs {
+            return format!("{text}\n{}\n", super::instance_table::table(rows, now).render_or("No instance runs", style));
+        }
+        let table = allocation_table(rows, self.verbose, now);
         let allocations = if table.is_empty() { "No allocations placed".to_owned() } else { table.render(style) };
         text.push_str(&section(style, "Allocations", &allocations));
         text
     }
+}
+
+/// The verdict, and the facts that only some jobs have.
+fn heading(job: &JobFields, condition: &JobCondition, facts: &Pairs, style: Style) -> String {
+    let verdict = match condition.status {
+        ConditionStatus::Template if job.periodic.is_some() => "periodic".to_owned(),
+        ConditionStatus::Template => "parameterized".to_owned(),
+        _ => style.paint(Paint::for_status(condition.status.as_str()), &condition::sentence(condition)),
+    };
+    let line = wrap::after(&format!("{}  ", style.bold(&printable(&job.id))), &format!("{verdict}, version {}", job.version), style.width);
+    let special = facts.arranged("Queue Position?|Next Periodic Launch?|Parent Job?|Release?|Rollback?|Followed Image?");
+    if special.is_empty() { format!("{line}\n") } else { format!("{line}\n\n{}\n", special.render(style)) }
+}
+
+/// The verdict says how a deployment has ended, and the problems say why one makes no progress. Canaries and pauses need an operator.
+fn is_worth_showing(deployment: &Deployment) -> bool {
+    !deployment.status.is_terminal() && deployment_ended_or_waits(deployment)
 }
 
 fn rollback(version: u64, deployments: &[Deployment]) -> String {

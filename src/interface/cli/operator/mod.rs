@@ -15,8 +15,6 @@ mod snapshot;
 mod token;
 mod upgrade;
 
-use std::io::IsTerminal as _;
-
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use http_body_util::BodyExt as _;
@@ -26,6 +24,8 @@ use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_bytes};
 use super::stopped_agent::Repairs;
+use crate::output::print_verbatim;
+use crate::terminal::Stream;
 use pannier_client::{Address, ApiRequest};
 pub(crate) use resume::ResumeArgs;
 
@@ -131,7 +131,7 @@ impl ApiArgs {
             Some(data) if !self.dryrun => Some(read_data(data).await?),
             Some(_) => Some(Vec::new()),
             // Nomad's command sends what is piped into it.
-            None if crate::nomad::is_active() && !self.dryrun && !std::io::stdin().is_terminal() => {
+            None if crate::nomad::is_active() && !self.dryrun && !Stream::Input.is_terminal() => {
                 Some(read_data("-").await?).filter(|body| !body.is_empty())
             }
             None => None,
@@ -156,7 +156,7 @@ impl ApiArgs {
         }
         let target = session.client.scoped(request.clone()).target();
         if self.dryrun {
-            print(&self.curl(&method, &session.client.find_address().await, &target))?;
+            print_verbatim(&self.curl(&method, &session.client.find_address().await, &target))?;
             return Ok(Exit::Ok);
         }
         if self.verbose {

@@ -5,7 +5,7 @@ mod fetch;
 mod screen;
 mod trends;
 
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
@@ -19,6 +19,7 @@ use crate::allocations::terminal::{self, RawTerminal};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_bytes};
+use crate::terminal::Stream;
 use pannier_client::Client;
 use pannier_util::task::OwnedTask;
 
@@ -59,7 +60,7 @@ impl TopArgs {
         let mut screen = Screen::new(client.address().to_string(), style);
         let first = fetch(&client, &View::Overview, &mut Events::default()).await?;
         screen.show(Update { view: View::Overview, data: Ok(first) });
-        if !(io::stdout().is_terminal() && io::stdin().is_terminal()) {
+        if !(Stream::Output.is_terminal() && Stream::Input.is_terminal()) {
             screen.show_trends(trends::fetch(&client, &View::Overview).await);
             print(&screen.render(None).join("\n"))?;
             return Ok(Exit::Ok);

@@ -1,14 +1,14 @@
 //! The output formats of a variable.
 
-use std::io::{IsTerminal as _, stdout};
-
 use anyhow::{Context as _, anyhow};
 use clap::{Args, ValueEnum};
 
 use crate::nomad;
-use crate::output::{print, print_bytes, print_json};
+use crate::output::print_verbatim;
+use crate::output::{print_bytes, print_json};
 use crate::style::Style;
 use crate::table::{Pairs, section};
+use crate::terminal::Stream;
 use crate::time;
 use pannier_template::{Options, Template};
 use pannier_wire::types::variable::Variable;
@@ -38,7 +38,7 @@ pub struct FormatArgs {
 impl FormatArgs {
     /// `None` means that the command prints its default text for a terminal.
     pub fn chosen(&self) -> Option<Format> {
-        self.requested().or((!stdout().is_terminal()).then_some(Format::Json))
+        self.requested().or((!Stream::Output.is_terminal()).then_some(Format::Json))
     }
 
     /// The format that the flags ask for.
@@ -49,9 +49,9 @@ impl FormatArgs {
     pub fn print(&self, format: Format, variable: &Variable, style: Style) -> anyhow::Result<()> {
         match format {
             Format::None => Ok(()),
-            Format::Table => Ok(print(&table(variable, style))?),
+            Format::Table => Ok(print_verbatim(&table(variable, Style { width: None, ..style }))?),
             Format::Json => print_json(variable),
-            Format::Hcl => Ok(print(&hcl(variable))?),
+            Format::Hcl => Ok(print_verbatim(&hcl(variable))?),
             Format::GoTemplate => {
                 let source = self.template.as_deref().ok_or_else(|| anyhow!("-out=go-template needs -template"))?;
                 Ok(print_bytes(&rendered(source, variable)?)?)

@@ -1,7 +1,5 @@
 //! `var get`: read a variable.
 
-use std::io::{IsTerminal as _, stdout};
-
 use anyhow::anyhow;
 use clap::Args;
 
@@ -9,7 +7,9 @@ use super::format::{Format, FormatArgs};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::nomad;
-use crate::output::{print, print_bytes};
+use crate::output::print_bytes;
+use crate::output::print_verbatim;
+use crate::terminal::Stream;
 
 /// Read a variable
 #[derive(Args)]
@@ -42,7 +42,7 @@ impl GetArgs {
             Some(key) => {
                 let value = variable.items.as_ref().and_then(|items| items.get(key));
                 let value = value.ok_or_else(|| anyhow!("the variable {:?} has no item {key:?}", self.path))?;
-                if nomad::is_active() && !stdout().is_terminal() { print_bytes(value.as_bytes())? } else { print(value)? }
+                if nomad::is_active() && !Stream::Output.is_terminal() { print_bytes(value.as_bytes())? } else { print_verbatim(value)? }
             }
             None => self.format.print(self.format.chosen().unwrap_or(Format::Table), &variable, session.style)?,
         }

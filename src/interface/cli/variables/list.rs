@@ -1,7 +1,5 @@
 //! `var list`: lists variables.
 
-use std::io::{IsTerminal as _, stdout};
-
 use clap::{Args, ValueEnum};
 
 use super::format::rendered;
@@ -11,6 +9,7 @@ use crate::nomad;
 use crate::output::{print, print_bytes, print_json};
 use crate::paging::{PageArgs, note_next};
 use crate::table::Table;
+use crate::terminal::Stream;
 use crate::time;
 use pannier_client::Rows;
 
@@ -51,7 +50,7 @@ impl ListArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let page = session.client.list_variables(Rows { prefix: &self.prefix, ..self.page.rows() }).await?;
-        let usual = if nomad::is_active() && !stdout().is_terminal() { ListFormat::Json } else { ListFormat::Table };
+        let usual = if nomad::is_active() && !Stream::Output.is_terminal() { ListFormat::Json } else { ListFormat::Table };
         match if self.template.is_some() { ListFormat::GoTemplate } else { self.out.unwrap_or(usual) } {
             ListFormat::GoTemplate => print_bytes(&rendered(self.template.as_deref().unwrap_or_default(), &page.value)?)?,
             ListFormat::Json if nomad::is_active() && self.page.rows().per_page > 0 => {

@@ -53,6 +53,9 @@ fn conflict(expected: Option<u64>, present: &Variable, advice: &str) -> anyhow::
     if present.modify_index == 0 {
         return anyhow!("Check-and-Set conflict: there is no variable {:?}, and index {expected} was expected", present.path);
     }
+    if expected == 0 && !crate::nomad::is_active() {
+        return anyhow!("the variable {:?} exists. {advice}", present.path);
+    }
     anyhow!(
         "Check-and-Set conflict: the variable {:?} was last changed at index {} ({}), and {expected} was expected.\n\
          {advice}, or -check-index={}",

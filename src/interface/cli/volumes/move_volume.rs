@@ -1,6 +1,6 @@
 //! `volume move`: moves a volume to another node, and follows the progress. `node drain -move-volumes` does it for a whole node.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -12,6 +12,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_json, show};
 use crate::resolve;
 use crate::style::printable;
+use crate::terminal::Stream;
 use crate::wait::retry::retry;
 use pannier_client::Client;
 use pannier_util::byte_size::human_size;
@@ -103,7 +104,7 @@ pub async fn follow_departure(client: &Client, node_id: &str, departure: &Volume
 /// Prints each phase until the move has ended.
 async fn follow(client: &Client, mut row: VolumeMove, as_json: bool) -> anyhow::Result<VolumeMove> {
     let id = row.volume_ids.first().cloned().unwrap_or_default();
-    let has_bar = !as_json && io::stderr().is_terminal();
+    let has_bar = !as_json && Stream::Error.is_terminal();
     let (mut index, mut printed) = (0, None);
     if !as_json && !row.phase.has_ended() {
         print(&format!("{}. Ctrl-C stops monitoring, but the move continues", headline(&row)))?;

@@ -2,7 +2,7 @@
 //! and the node confines what an archive can reach. A copy that is not in use comes directly from its node.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read, Write};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -19,6 +19,7 @@ use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
 use crate::resolve;
+use crate::terminal::Stream;
 use pannier_client::VolumeQuery;
 use pannier_compose::{Content, Jobspec};
 use pannier_model::Job;
@@ -217,7 +218,7 @@ impl ExportArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let path = self.destination.as_path();
-        ensure!(path != Path::new("-") || !io::stdout().is_terminal(), "standard output is a terminal; redirect it, or name a file");
+        ensure!(path != Path::new("-") || !Stream::Output.is_terminal(), "standard output is a terminal; redirect it, or name a file");
         let is_free = !path.exists() || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
         ensure!(is_free, "{} exists; name a new file, or a new or empty directory", path.display());
         let volume = match locate(&session, &self.name, self.node.as_deref()).await? {

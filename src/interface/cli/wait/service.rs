@@ -109,7 +109,14 @@ impl WaitFlags {
 
 /// The result does not depend on the progress, so the wait continues if the reader or the evaluation goes away.
 async fn show_progress(session: &Session, evaluation: &str, full_ids: bool) -> anyhow::Result<()> {
-    match follow::evaluation_until(session, evaluation, full_ids, follow::Until::EndedOrWaiting).await {
+    let followed = Box::pin(follow::evaluation_until(session, evaluation, full_ids, follow::Until::EndedOrWaiting)).await;
+    let printed = followed.and_then(|verdict| match verdict.exit {
+        // The caller has the last word about a success.
+        Exit::Ok => Ok(Exit::Ok),
+        _ if verdict.is_hopeless => Err(verdict.into_error()),
+        _ => verdict.print(),
+    });
+    match printed {
         Err(error) if !is_closed_pipe(&error) && !follow::is_collected(&error) => Err(error),
         _ => Ok(()),
     }

@@ -49,7 +49,10 @@ pub fn render(condition: &JobCondition) -> Markup {
                         @if !problem.group.is_empty() { strong { (problem.group) } ": " }
                         @if problem.count > 1 { (problem.count) " instances " }
                         (problem.message)
-                        @if let Some(next) = Timestamp::from_rfc3339(&problem.next_try) { ", next try " (components::future_time(next)) }
+                        // The message of a failure has the time.
+                        @if problem.kind != ProblemKind::Failed {
+                            @if let Some(next) = Timestamp::from_rfc3339(&problem.next_try) { ", next try " (components::future_time(next)) }
+                        }
                         (instance_link(&problem.alloc_id))
                     }
                     @if number < MAX_READ && matches!(problem.kind, ProblemKind::Failed | ProblemKind::Restarting) {

@@ -8,12 +8,12 @@ use super::actor::Actor;
 use super::status::{RunCause, RunStatus};
 use super::{is_default, null_as_default};
 
-/// Body of `POST /v1/runs`, and a run in `POST /v1/batches`. It has either `Image` or `Job`.
+/// Body of `POST /v1/runs`, and a run in `POST /v1/batches`. It has a `Command`, an `Image` or a `Job`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunRequest {
-    /// A container image.
+    /// A container image. Without it, `Command` runs as a process of the `exec` driver.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub image: String,
     /// The program and its arguments, as after the image in `docker run`. Empty: the image's own command.
@@ -104,7 +104,7 @@ pub struct RunVolume {
     pub read_only: bool,
 }
 
-/// Body of `POST /v1/batches`. All its runs have the same `Job`, or all have an `Image`.
+/// Body of `POST /v1/batches`. All its runs have the same `Job`, or none has one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

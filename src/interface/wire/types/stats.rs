@@ -119,9 +119,18 @@ pub struct MemoryStats {
     pub max_usage: u64,
     pub kernel_usage: u64,
     pub kernel_max_usage: u64,
+    /// What the commands and the charts show: `RSS`, and shared memory or mapped files. `Usage` also has cached files (pannier's own).
+    pub used: u64,
     /// Which of the fields the driver measures.
     #[serde(deserialize_with = "null_as_default")]
     pub measured: Vec<String>,
+}
+
+impl MemoryStats {
+    /// The used memory in bytes. A node of 0.18 reports only `RSS`.
+    pub fn shown(&self) -> u64 {
+        self.used.max(self.rss)
+    }
 }
 
 /// Compute in use.

@@ -217,8 +217,24 @@ impl AllocRunner {
     pub(super) fn feed(&mut self, name: &Text, input: TaskInput) {
         let now = self.clock.now();
         if let Some(slot) = self.tasks.slots.get_mut(name) {
+            let restarts = slot.machine.state().restarts;
             let effects = slot.machine.step(input, now, random());
+            if slot.machine.state().restarts > restarts {
+                self.log_crashes(name);
+            }
             self.execute(name, effects);
+        }
+    }
+
+    /// Logs the second failure of a task in a row, then the fourth, the eighth, and so on.
+    fn log_crashes(&self, name: &Text) {
+        let Some(state) = self.tasks.slots.get(name).map(|slot| slot.machine.state()) else { return };
+        let failures = state.failures_in_a_row().unwrap_or(0);
+        if failures > 1 && failures.is_power_of_two() {
+            let cause =
+                state.events.iter().rfind(|event| !pannier_model::event_kind::is_routine(&event.kind)).map_or("", |event| &event.message);
+            let job = &self.assignment.job.key.id;
+            tracing::warn!(%job, task = %name, alloc = %self.id().short(), failures, cause, "a task keeps failing");
         }
     }
 

@@ -108,7 +108,9 @@ fn last_start_or_exit(state: &TaskState) -> Option<&TaskEvent> {
 }
 
 pub fn restarting(at: Timestamp, delay: Duration, reason: &str, failures: u32) -> TaskEvent {
-    let message = format!("Task restarting in {}", go_duration::format(delay));
+    let shown =
+        if delay.as_secs() > 0 { Duration::from_secs(delay.as_secs()) } else { Duration::from_millis(delay.subsec_millis().into()) };
+    let message = format!("Task restarting in {}", go_duration::format(shown));
     event(
         event_kind::RESTARTING,
         at,

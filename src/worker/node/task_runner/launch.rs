@@ -183,7 +183,7 @@ pub async fn facts_of_running(request: LaunchRequest) -> Result<TaskFacts, Launc
     guest::reconnect(&request, &set_up).await;
     let SetUp { env, owner, network, .. } = set_up;
     let tokens = request.tokens(&env, owner.clone())?;
-    let mut templates = request.templates(&env, owner)?;
+    let mut templates = request.templates(&env, owner, network.as_ref())?;
     templates.adopt();
     Ok(TaskFacts { env, network, templates, tokens, socket: request.socket(), digest: request.digest() })
 }
@@ -256,7 +256,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
         set_up.env.insert("NOMAD_UNIX_ADDR".to_owned(), address);
     }
     artifacts::fetch(request, &request.secrets.beside(&set_up.env), set_up.owner.as_ref()).await?;
-    let mut templates = request.templates(&set_up.env, set_up.owner.clone())?;
+    let mut templates = request.templates(&set_up.env, set_up.owner.clone(), set_up.network.as_ref())?;
     let rendered = templates.render_first(&request.events_without_secrets()).await;
     set_up.env.extend(rendered.map_err(|error| request.without_secrets(error.into()))?);
     request.cache().flush().await;

@@ -43,7 +43,7 @@ impl RestartTracker {
     /// `random` spreads the restarts of many equal tasks by up to a quarter of the delay.
     pub fn decide(&mut self, policy: &RestartPolicy, restart_on_success: bool, ending: Ending, now: Timestamp, random: u64) -> Verdict {
         if ending == Ending::PermanentStartFailure {
-            return Verdict::GiveUp { reason: "Error was unrecoverable".to_owned() };
+            return Verdict::GiveUp { reason: pannier_model::event_kind::UNRECOVERABLE_REASON.to_owned() };
         }
         let succeeded = ending == Ending::Success;
         if succeeded && !restart_on_success {

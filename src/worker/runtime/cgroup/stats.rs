@@ -17,7 +17,7 @@ const USER_HZ: u64 = 100;
 
 /// The current usage. Fields that no mounted controller measures stay zero.
 pub fn read(paths: &CgroupPaths) -> TaskStats {
-    let mut stats = TaskStats { at: Timestamp::now(), ..TaskStats::default() };
+    let mut stats = TaskStats { at: Timestamp::now(), memory_used: used_memory(paths).unwrap_or(0), ..TaskStats::default() };
     if let Some(dir) = &paths.v2 {
         read_v2(dir, &mut stats);
     }
@@ -31,13 +31,16 @@ pub fn read(paths: &CgroupPaths) -> TaskStats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BriefStats {
     pub cpu_total: Option<Duration>,
-    /// In bytes: anonymous memory, and shared memory or mapped files. Other cached files are left out, because they grow up to the limit.
+    /// As [`TaskStats::memory_used`].
     pub memory: Option<u64>,
 }
 
 /// Reads two files, where [`read`] reads up to fifteen. `None` stands for a value that no mounted controller measures.
 pub fn read_brief(paths: &CgroupPaths) -> BriefStats {
-    let cpu_total = cpu_time(paths);
+    BriefStats { cpu_total: cpu_time(paths), memory: used_memory(paths) }
+}
+
+fn used_memory(paths: &CgroupPaths) -> Option<u64> {
     let (dir, names) = match paths.v1.get(&Controller::Memory) {
         Some(dir) => (Some(dir), ["total_rss", "total_shmem", "total_mapped_file"]),
         None => (paths.v2.as_ref(), ["anon", "shmem", "file_mapped"]),
@@ -45,7 +48,7 @@ pub fn read_brief(paths: &CgroupPaths) -> BriefStats {
     let memory = dir.map(|dir| small_text(dir, "memory.stat")).unwrap_or_default();
     let [anonymous, shared, mapped] = names.map(|name| field(&memory, name));
     // Shared memory that is mapped counts as both.
-    BriefStats { cpu_total, memory: anonymous.map(|anonymous| anonymous + shared.max(mapped).unwrap_or(0)) }
+    anonymous.map(|anonymous| anonymous + shared.max(mapped).unwrap_or(0))
 }
 
 /// What a group has used since its creation. The kernel keeps both values after the last process has ended. The peak includes cached

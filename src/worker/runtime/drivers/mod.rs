@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 pub use self::config::has_reference;
 use self::docker::{DockerDriver, DockerOptions, Images};
-use self::exec::ExecDriver;
+use self::exec::{ExecDriver, UnisolatedExecDriver};
 use self::isolated::IsolationOptions;
 use self::java::JavaDriver;
 use self::mock::MockDriver;
@@ -61,6 +61,8 @@ pub struct DriversConfig {
     pub images: Option<Arc<Images>>,
     /// Enables the mock driver, for tests and simulations.
     pub mock: bool,
+    /// Whether `exec` runs its tasks as `raw_exec` does if the agent is not root. Only a dev agent allows this.
+    pub may_skip_isolation: bool,
     /// The speed of one core in MHz, for `cpu_hard_limit`. Zero: unknown.
     pub core_mhz: u64,
 }
@@ -91,7 +93,11 @@ impl DriverRegistry {
 pub fn builtin(config: &DriversConfig) -> DriverRegistry {
     let mut registry = DriverRegistry::default();
     registry.register(Arc::new(RawExecDriver::new(config)));
-    registry.register(Arc::new(ExecDriver::new(config.exec.clone())));
+    if config.may_skip_isolation && config.raw_exec.enabled && !nix::unistd::Uid::effective().is_root() {
+        registry.register(Arc::new(UnisolatedExecDriver::new(config)));
+    } else {
+        registry.register(Arc::new(ExecDriver::new(config.exec.clone())));
+    }
     registry.register(Arc::new(JavaDriver::new(config.java.clone())));
     for driver in DockerDriver::both(&config.docker, config.images.as_ref(), config.core_mhz) {
         registry.register(Arc::new(driver));

@@ -23,6 +23,9 @@ use pannier_util::settings;
 /// The search path for programs if the task's environment has no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+const DISABLED: &str =
+    "disabled; write `driver = \"exec\"` in the job, or `plugin \"raw_exec\" { config { enabled = true } }` in the node's configuration";
+
 settings! {
     /// `plugin "raw_exec"`: the operator's settings.
     pub struct RawExecOptions {
@@ -100,7 +103,7 @@ impl TaskDriver for RawExecDriver {
 
     fn fingerprint(&self) -> DriverInfo {
         let enabled = self.options.enabled;
-        let description = if enabled { "Healthy" } else { "disabled: enable the raw_exec plugin to run processes without isolation" };
+        let description = if enabled { "Healthy" } else { DISABLED };
         let attributes = if enabled { BTreeMap::from([("driver.raw_exec".into(), "1".into())]) } else { BTreeMap::new() };
         DriverInfo { detected: enabled, healthy: enabled, description: description.into(), attributes }
     }

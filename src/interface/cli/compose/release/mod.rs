@@ -21,7 +21,8 @@ use self::turn::Turn;
 pub(crate) use self::turn::in_turn;
 use super::interrupts::Interrupts;
 use crate::connection::Session;
-use crate::exit::{Exit, Outcome};
+use crate::exit::Exit;
+use crate::follow::Verdict;
 use crate::output::{note, report};
 use crate::wait::retry;
 use pannier_client::Client;
@@ -98,13 +99,13 @@ impl Release {
     }
 
     /// For the `job` commands: prints the progress of an evaluation, but takes the result from the release.
-    pub async fn follow_evaluation(&mut self, session: &Session, evaluation: &str, full_ids: bool) -> Outcome {
-        let mut progress = Box::pin(crate::follow::evaluation(session, evaluation, full_ids));
+    pub async fn follow_evaluation(&mut self, session: &Session, evaluation: &str, full_ids: bool) -> anyhow::Result<Verdict> {
+        let mut progress = Box::pin(crate::follow::until_verdict(session, evaluation, full_ids));
         if self.record().is_none() {
             return progress.await;
         }
         let mut waiting = Box::pin(self.verdict(session));
-        let (verdict, printed) = tokio::select! {
+        let (verdict, mut printed) = tokio::select! {
             verdict = &mut waiting => (verdict, None),
             printed = &mut progress => (waiting.as_mut().await, Some(printed)),
         };
@@ -116,9 +117,10 @@ impl Release {
             Some(outcome) if lacks_room => return outcome,
             None if lacks_room => return progress.await,
             Some(_) => {}
-            None => _ = tokio::time::timeout(LAST_PROGRESS, progress).await,
+            None => printed = tokio::time::timeout(LAST_PROGRESS, progress).await.ok(),
         }
-        verdict.map(|()| Exit::Ok)
+        verdict?;
+        Ok(printed.and_then(Result::ok).filter(|of_job| of_job.exit == Exit::Ok).unwrap_or(Verdict::silent(Exit::Ok)))
     }
 
     /// Prints no progress, unless the release goes back.

@@ -1,16 +1,17 @@
 //! Prints a line for each change of a container.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
+use crate::follow::Clock;
 use crate::output::note;
 use crate::style::{Paint, Style, printable};
+use crate::terminal::Stream;
 use pannier_releases::{Check, ContainerState};
 use pannier_wire::types::project::ProjectService;
 
 pub struct Printer {
     style: Style,
-    began: Instant,
+    clock: Clock,
     /// The last state, by the key of its line.
     shown: BTreeMap<String, String>,
 }
@@ -25,7 +26,7 @@ struct Line<'a> {
 
 impl Printer {
     pub fn new(style: Style) -> Self {
-        Self { style, began: Instant::now(), shown: BTreeMap::new() }
+        Self { style, clock: Clock::start(), shown: BTreeMap::new() }
     }
 
     pub fn print<'a>(&mut self, services: impl Iterator<Item = &'a ProjectService>) {
@@ -35,7 +36,7 @@ impl Printer {
         for Line { key, name, state, is_healthy } in lines {
             if self.shown.insert(key.to_owned(), state.to_owned()).as_deref() != Some(state) {
                 let text = self.style.paint(if is_healthy { Paint::Good } else { Paint::Waiting }, &printable(state));
-                changed.push(format!("{:>6.1}s  {:width$}  {text}", self.began.elapsed().as_secs_f64(), printable(name)));
+                changed.push(self.clock.line(&format!("{name:width$}"), &text, Stream::Error.width()));
             }
         }
         // Standard error has no buffer, and each write wakes its reader.

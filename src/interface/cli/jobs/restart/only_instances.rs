@@ -97,7 +97,8 @@ impl RestartArgs {
             evaluations.push(session.client.stop_allocation(&row.id, self.no_shutdown_delay).await?.eval_id);
         }
         for evaluation in evaluations {
-            let exit = follow::evaluation_until(session, &evaluation, self.verbose, follow::Until::EndedOrWaiting).await?;
+            let exit =
+                Box::pin(follow::evaluation_until(session, &evaluation, self.verbose, follow::Until::EndedOrWaiting)).await?.print()?;
             if exit != Exit::Ok {
                 return Ok(exit);
             }

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::members::{Member, MemberStatus};
 use super::steps::Step;
 use crate::output::print;
+use crate::output::print_verbatim;
 use crate::style::printable;
 
 pub struct Report {
@@ -48,7 +49,7 @@ impl Report {
             if self.json {
                 let from = step.release.to_string();
                 let line = json!({ "State": "step", "From": from, "When": step.phase, "Detail": step.text, "Affected": step.affected });
-                print(&line.to_string())?;
+                print_verbatim(&line.to_string())?;
                 continue;
             }
             if phase != Some(step.phase) {
@@ -65,6 +66,6 @@ impl Report {
 
     fn line(&self, member: &Member, state: &str, detail: &str) -> io::Result<()> {
         let (by, id) = member.address();
-        print(&json!({ "Name": member.name, by: id, "State": state, "Detail": detail }).to_string())
+        print_verbatim(&json!({ "Name": member.name, by: id, "State": state, "Detail": detail }).to_string())
     }
 }

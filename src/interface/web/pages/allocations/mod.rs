@@ -25,13 +25,13 @@ pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
         (facts(context, row, group))
         nav class="tabs" aria-label="Sections" {
             a href={ "/ui/allocations/" (row.id) } aria-current="true" { "Summary" }
-            a href=(output_address(row)) { "Output" }
+            a href=(output_address(row)) { "Logs" }
             @if context.state.allows(Capability::ReadFs, resource(row)) { a href=(files::address(row.id, "")) { "Files" } }
-            a href={ (components::job_address(&row.job.key)) "/logs" } data-key="l" { "Job's output" }
+            a href={ (components::job_address(&row.job.key)) "/logs" } data-key="l" { "Job's logs" }
         }
         (checks)
-        (usage)
         @for (name, state) in row.task_states.iter() { (task(context, row, group, name, state)) }
+        (usage)
         (crate::pages::allocations::details::placement(&context.state, row))
     };
     Some(layout::page(context, &row.name(), "/ui/jobs", &content))

@@ -194,7 +194,7 @@ pub fn tabs(job: &Job, tab: Tab) -> Markup {
     let tabs = [
         (Tab::Summary, "Summary", ""),
         (Tab::Services, "Services", "/project"),
-        (Tab::Output, "Output", "/logs"),
+        (Tab::Output, "Logs", "/logs"),
         (Tab::Steps, "Steps", "/steps"),
         (Tab::Sites, "Sites", "/sites"),
         (Tab::Versions, "Versions", "/versions"),

@@ -106,7 +106,7 @@ fn render_row(context: &PageContext, job: &Job, row: &Allocation, history: Optio
             }
             td class="quiet wide" { (components::time(row.create_time)) }
             td class="number extra tools" {
-                @if context.state.allows(Capability::ReadLogs, crate::pages::allocations::resource(row)) { a href=(crate::pages::allocations::output_address(row)) { "Output" } }
+                @if context.state.allows(Capability::ReadLogs, crate::pages::allocations::resource(row)) { a href=(crate::pages::allocations::output_address(row)) { "Logs" } }
                 @if context.state.allows(Capability::ReadFs, crate::pages::allocations::resource(row)) { a href=(crate::pages::allocations::files::address(row.id, "")) { "Files" } }
             }
         }

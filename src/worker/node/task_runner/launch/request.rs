@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 
+use crate::tasks::templates::BridgePlace;
+
 use super::failure::invalid;
 use super::{LaunchFailure, LaunchRequest, SetUp};
 use crate::machine::devices;
@@ -129,7 +131,12 @@ impl LaunchRequest {
         Ok(TaskTokens::of(self.task()?, self.cache(), places, &interpolation, Arc::clone(&self.shared.link), node.id)?)
     }
 
-    pub(super) fn templates(&self, env: &BTreeMap<String, String>, owner: Option<Credentials>) -> Result<TaskTemplates, LaunchFailure> {
+    pub(super) fn templates(
+        &self,
+        env: &BTreeMap<String, String>,
+        owner: Option<Credentials>,
+        network: Option<&AttachedNetwork>,
+    ) -> Result<TaskTemplates, LaunchFailure> {
         let scope = Scope {
             node: self.shared.node.load_full(),
             region: self.shared.config.region.clone(),
@@ -138,6 +145,9 @@ impl LaunchRequest {
             places: Places::new(self.dirs.root(), &self.task, owner),
             ran_before: self.ran_before,
             cache: self.cache(),
+            bridge: network
+                .and_then(|network| network.made.interface.as_ref()?.gateway)
+                .map(|gateway| BridgePlace { allocation: self.assignment.allocation.id, gateway }),
         };
         TaskTemplates::prepare(self.group()?, self.task()?, scope, &self.shared.followed)
             .map_err(|error| self.without_secrets(error.into()))

@@ -79,6 +79,16 @@ pub struct Scope {
     /// Whether the task ran on this node before.
     pub ran_before: bool,
     pub cache: TaskCache,
+    /// `None` if the task has the node's network.
+    pub bridge: Option<BridgePlace>,
+}
+
+/// Where a task with a network of its own is.
+#[derive(Clone, Copy)]
+pub struct BridgePlace {
+    pub allocation: pannier_model::AllocId,
+    /// The node's address in that network.
+    pub gateway: std::net::IpAddr,
 }
 
 impl Scope {
@@ -202,12 +212,13 @@ impl TaskTemplates {
 
     /// Renders all templates with the data that is already followed. `view` applies to those that restart the task.
     fn try_render(&self, view: View) -> Rendering {
-        let Scope { node, access, environment, places, cache, .. } = &self.scope;
+        let Scope { node, access, environment, places, cache, bridge, .. } = &self.scope;
         let mut rendering = Rendering::default();
         for template in &self.templates {
             let view = template.restarts_task().then_some(view);
             let required_of_site = &template.required_of_site;
-            let responses = TaskResponses { data: &self.follower, cache, view, node, access, environment, places, required_of_site };
+            let responses =
+                TaskResponses { data: &self.follower, cache, view, node, access, environment, places, required_of_site, bridge: *bridge };
             let rendered = template.parsed.render(&responses);
             for subject in rendered.queries.iter().flat_map(|query| subjects_of(query, access)) {
                 if access.rejection(&subject).is_some() {
@@ -408,6 +419,7 @@ mod tests {
             environment: BTreeMap::new(),
             places: Places::new(dir, "web", None),
             ran_before: false,
+            bridge: None,
             cache: data.cache().task(pannier_model::AllocId(1), task.name.clone()),
         };
         TaskTemplates::prepare(group, task, scope, &data)?.render_first(&EventSink::default()).await

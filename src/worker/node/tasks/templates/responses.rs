@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
 
+use super::BridgePlace;
 use super::access::Access;
 use super::places::Places;
 use super::socket_address;
@@ -34,6 +36,7 @@ pub struct TaskResponses<'a> {
     pub places: &'a Places,
     /// The items that the site's variable must have. Only the template of `site_env` has any, and it reads nothing else.
     pub required_of_site: &'a [String],
+    pub bridge: Option<BridgePlace>,
 }
 
 /// The subjects to follow for a query.
@@ -89,7 +92,7 @@ impl Responses for TaskResponses<'_> {
             if let Some(problem) = self.missing_of_site(&data) {
                 return Some(QueryResponse::Refused(problem));
             }
-            return Some(response_of(&data, query, &self.access.namespace));
+            return Some(response_of(&data, query, &self.access.namespace, self.bridge));
         }
         Some(match query {
             Query::File { path } => self.file(path),
@@ -169,7 +172,7 @@ impl TaskResponses<'_> {
     }
 }
 
-fn response_of(data: &Arc<Data>, query: &Query, asker: &str) -> QueryResponse {
+fn response_of(data: &Arc<Data>, query: &Query, asker: &str, bridge: Option<BridgePlace>) -> QueryResponse {
     let datacenter = match query {
         Query::Service { place, .. } | Query::Nodes { place } => place.datacenter.as_deref(),
         _ => None,
@@ -178,7 +181,7 @@ fn response_of(data: &Arc<Data>, query: &Query, asker: &str) -> QueryResponse {
         Data::Instances(entries) => {
             let nearest = CatalogueEntry::nearest(entries, asker);
             let here = nearest.into_iter().filter(|entry| datacenter.is_none_or(|datacenter| *entry.datacenter == *datacenter));
-            QueryResponse::Instances(here.map(instance).collect())
+            QueryResponse::Instances(here.map(|entry| instance(entry, bridge)).collect())
         }
         Data::Names(names) => QueryResponse::Services(
             names.iter().map(|service| ServiceName { name: service.name.to_string(), tags: strings(&service.tags) }).collect(),
@@ -235,12 +238,21 @@ fn strings(texts: &[Text]) -> Vec<String> {
     texts.iter().map(ToString::to_string).collect()
 }
 
-fn instance(entry: &CatalogueEntry) -> ServiceInstance {
+/// The address of a dev agent is on its loopback interface, which a task with a network of its own cannot reach under that address.
+fn reachable_address(entry: &CatalogueEntry, bridge: Option<BridgePlace>) -> String {
+    let is_on_loopback = entry.address == entry.node_address && entry.address.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    match bridge {
+        Some(bridge) if is_on_loopback && *entry.allocation != bridge.allocation.to_string() => bridge.gateway.to_string(),
+        _ => entry.address.to_string(),
+    }
+}
+
+fn instance(entry: &CatalogueEntry, bridge: Option<BridgePlace>) -> ServiceInstance {
     ServiceInstance {
         id: entry.id.to_string(),
         name: entry.name.to_string(),
         tags: strings(&entry.tags),
-        address: entry.address.to_string(),
+        address: reachable_address(entry, bridge),
         port: entry.port,
         datacenter: entry.datacenter.to_string(),
         status: entry.status.to_string(),

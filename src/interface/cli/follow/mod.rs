@@ -1,27 +1,41 @@
-//! Follows an evaluation until it ends, and prints its progress. This module fetches the states that [`Progress`] turns into lines.
+//! Follows an evaluation and its deployment until they end.
+//!
+//! The follower decides when that is. It prints Nomad's log, whose lines come from [`Progress`]. On a terminal, it stays silent, and a
+//! [`Timeline`] runs beside it. Both end with a [`Verdict`].
+
+mod clock;
+mod timeline;
+mod verdict;
 
 use std::io;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+pub use self::clock::Clock;
+use self::timeline::Timeline;
+use self::verdict::Ending;
+pub use self::verdict::Verdict;
 use super::connection::Session;
-use super::exit::{Exit, Outcome};
+use super::exit::Outcome;
 use super::nomad;
 use super::output::print;
 use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
 use super::style::Style;
+use super::terminal::Stream;
 use super::time;
 use crate::jobs::condition::{self, Problems};
-use crate::jobs::failing_checks::FailingChecks;
+use crate::jobs::failing_checks::{FailingChecks, giving_up};
+use crate::jobs::failures::plural;
 use crate::jobs::steps::StepChanges;
 use crate::wait::retry;
 use pannier_client::{Client, ClientError, Indexed};
 use pannier_util::clock::Timestamp;
+use pannier_wire::types::allocation::AllocationMetric;
 use pannier_wire::types::deployment::{Deployment, DeploymentState};
 use pannier_wire::types::evaluation::Evaluation;
 use pannier_wire::types::job::{JobCondition, JobProblem};
-use pannier_wire::types::status::{ClientStatus, ConditionStatus, DeploymentStatus, DesiredStatus, EvalStatus, JobType};
+use pannier_wire::types::status::{ClientStatus, ConditionStatus, DeploymentStatus, DesiredStatus, EvalStatus, JobType, ProblemKind};
 
 /// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(30);
@@ -49,56 +63,108 @@ impl Until {
     }
 }
 
+/// Whether the command shows a [`Timeline`] instead of the log, which `-verbose` asks for.
+pub fn shows_timeline(is_verbose: bool) -> bool {
+    !is_verbose && Stream::Output.is_for_person()
+}
+
+/// [`until_verdict`], and prints it.
+///
+/// # Errors
+/// As [`evaluation_until`].
+pub async fn evaluation(session: &Session, evaluation_id: &str, is_verbose: bool) -> Outcome {
+    until_verdict(session, evaluation_id, is_verbose).await?.print()
+}
+
 /// [`evaluation_until`] the point that the program's name determines.
-pub fn evaluation<'a>(session: &'a Session, evaluation_id: &'a str, full_ids: bool) -> impl Future<Output = Outcome> + 'a {
-    evaluation_until(session, evaluation_id, full_ids, Until::of_program())
+///
+/// # Errors
+/// As [`evaluation_until`].
+pub async fn until_verdict(session: &Session, evaluation_id: &str, is_verbose: bool) -> anyhow::Result<Verdict> {
+    Box::pin(evaluation_until(session, evaluation_id, is_verbose, Until::of_program())).await
 }
 
 /// Follows `evaluation_id` until its allocations run or have failed, and then its deployment, if any. A deployment may wait
-/// [`CAPACITY_TIMEOUT`] for capacity. Returns [`Exit::DeploymentFailed`] for a failed deployment, and [`Exit::NotAchieved`] if allocations
-/// remain unplaced.
+/// [`CAPACITY_TIMEOUT`] for capacity.
 ///
 /// # Errors
 /// When the agent cannot be asked, or the evaluation fails.
-pub async fn evaluation_until(session: &Session, evaluation_id: &str, full_ids: bool, until: Until) -> Outcome {
-    let mut follower = Follower { until, ..Follower::new(session, full_ids, Some(CAPACITY_TIMEOUT)) };
+pub async fn evaluation_until(session: &Session, evaluation_id: &str, is_verbose: bool, until: Until) -> anyhow::Result<Verdict> {
+    let clock = Clock::start();
+    let mut follower = Follower { until, ..Follower::new(session, is_verbose, Some(CAPACITY_TIMEOUT)) };
     let evaluation = follower.until_complete(evaluation_id).await?;
-    let verdict = follower.progress.verdict(&evaluation);
-    let placed = evaluation.failed_tg_allocs.is_empty();
-    if until == Until::EndedOrWaiting && matches!(evaluation.r#type, JobType::Service | JobType::System) {
-        follower.until_settled(&evaluation).await?;
-    }
-    follower.print(verdict)?;
-    if evaluation.r#type == JobType::Batch {
-        follower.print_steps(&evaluation.job_id).await?;
-    }
-    if evaluation.deployment_id.is_empty() || follower.deployment_ended_earlier(&evaluation).await? {
-        return Ok(if placed { Exit::Ok } else { Exit::NotAchieved });
-    }
-    follower.until_deployed(&evaluation.deployment_id).await
+    let subject = Subject { namespace: &evaluation.namespace, job: &evaluation.job_id, since: evaluation.create_index, clock };
+    Box::pin(subject.conclude(session, is_verbose, Box::pin(follower.after(&evaluation)))).await
 }
 
-/// Follows the evaluation that stops a job. Its last line says "complete" only if the tasks have ended. `still_stopping` is awaited after
-/// the evaluation, and gives the number of allocations that have not ended; this number is returned.
+/// Follows the evaluation that stops a job. `still_stopping` is awaited after the evaluation, and gives the number of allocations that
+/// have not ended; this number is returned.
 ///
 /// # Errors
 /// When the agent cannot be asked, or the evaluation fails.
 pub async fn stop(
     session: &Session,
     evaluation_id: &str,
-    full_ids: bool,
+    is_verbose: bool,
     still_stopping: impl Future<Output = anyhow::Result<usize>>,
 ) -> anyhow::Result<usize> {
-    let mut follower = Follower::new(session, full_ids, None);
+    let clock = Clock::start();
+    let mut follower = Follower::new(session, is_verbose, None);
     let evaluation = follower.until_complete(evaluation_id).await?;
     let count = still_stopping.await?;
+    let job = &evaluation.job_id;
+    if follower.is_silent {
+        Box::pin(Timeline::new(&session.client, session.style, job, evaluation.create_index, clock).update()).await?;
+    }
     let shown = follower.progress.id(&evaluation.id);
     follower.print(match count {
         0 => follower.progress.verdict(&evaluation),
         1 => vec![Line::Headline(format!("Evaluation {shown:?} finished, but 1 allocation is still stopping"))],
         _ => vec![Line::Headline(format!("Evaluation {shown:?} finished, but {count} allocations are still stopping"))],
     })?;
+    match count {
+        _ if nomad::is_active() => {}
+        0 => print(&format!("Job {job:?} is stopped."))?,
+        _ => print(&format!("Job {job:?} is stopping: the tasks of {count} instance{} have not ended yet.", plural(count as u64)))?,
+    }
     Ok(count)
+}
+
+/// The change of a job that is followed.
+struct Subject<'a> {
+    namespace: &'a str,
+    job: &'a str,
+    /// The Raft index at which it began.
+    since: u64,
+    clock: Clock,
+}
+
+impl Subject<'_> {
+    /// Awaits `following`. The timeline ends the wait early if that has become pointless.
+    async fn conclude(
+        &self,
+        session: &Session,
+        is_verbose: bool,
+        following: impl Future<Output = anyhow::Result<Ending>>,
+    ) -> anyhow::Result<Verdict> {
+        if nomad::is_active() {
+            return Ok(Verdict::silent(following.await?.exit()));
+        }
+        let client = session.client.in_namespace(self.namespace);
+        if !shows_timeline(is_verbose) {
+            return Ok(Verdict::of(&client, self.job, &following.await?, false).await);
+        }
+        let mut timeline = Timeline::new(&client, session.style, self.job, self.since, self.clock);
+        let mut ending = tokio::select! {
+            biased;
+            ending = following => ending?,
+            ending = Box::pin(timeline.follow()) => ending?,
+        };
+        if let (Ending::Done, Some(worse)) = (&ending, Box::pin(timeline.update()).await?) {
+            ending = worse;
+        }
+        Ok(Verdict::of(&client, self.job, &ending, true).await)
+    }
 }
 
 /// Whether following failed only because the followed object was garbage-collected.
@@ -110,8 +176,12 @@ pub fn is_collected(error: &anyhow::Error) -> bool {
 ///
 /// # Errors
 /// When the agent cannot be asked.
-pub async fn deployment(session: &Session, id: &str, full_ids: bool) -> Outcome {
-    Follower::new(session, full_ids, None).until_deployed(id).await
+pub async fn deployment(session: &Session, id: &str, is_verbose: bool) -> Outcome {
+    let clock = Clock::start();
+    let deployment = retry(|| session.client.deployment(id)).await?;
+    let subject = Subject { namespace: &deployment.namespace, job: &deployment.job_id, since: deployment.create_index, clock };
+    let mut follower = Follower::new(session, is_verbose, None);
+    Box::pin(subject.conclude(session, is_verbose, Box::pin(follower.until_deployed(id)))).await?.print()
 }
 
 /// Waits until no allocation that an evaluation placed is pending. Returns the id of one that is neither running nor complete, if any.
@@ -143,18 +213,40 @@ struct Follower<'a> {
     /// How long a deployment may wait for capacity. `None` means until the deployment's own deadline.
     capacity_timeout: Option<Duration>,
     until: Until,
+    /// A timeline shows the progress instead.
+    is_silent: bool,
 }
 
 impl<'a> Follower<'a> {
-    fn new(session: &'a Session, full_ids: bool, capacity_timeout: Option<Duration>) -> Self {
+    fn new(session: &'a Session, is_verbose: bool, capacity_timeout: Option<Duration>) -> Self {
         Self {
             client: &session.client,
             style: session.style,
-            progress: Progress::new(full_ids),
+            progress: Progress::new(is_verbose),
             steps: StepChanges::default(),
             capacity_timeout,
             until: Until::of_program(),
+            is_silent: shows_timeline(is_verbose),
         }
+    }
+
+    /// Follows what a complete evaluation has begun.
+    async fn after(&mut self, evaluation: &Evaluation) -> anyhow::Result<Ending> {
+        if self.is_silent && evaluation.failed_tg_allocs.values().any(lacks_driver_everywhere) {
+            return Ok(Ending::Unplaced);
+        }
+        let verdict = self.progress.verdict(evaluation);
+        if self.until == Until::EndedOrWaiting && matches!(evaluation.r#type, JobType::Service | JobType::System) {
+            self.until_settled(evaluation).await?;
+        }
+        self.print(verdict)?;
+        if evaluation.r#type == JobType::Batch {
+            self.print_steps(&evaluation.job_id).await?;
+        }
+        if evaluation.deployment_id.is_empty() || self.deployment_ended_earlier(evaluation).await? {
+            return Ok(if evaluation.failed_tg_allocs.is_empty() { Ending::Done } else { Ending::Unplaced });
+        }
+        self.until_deployed(&evaluation.deployment_id).await
     }
 
     /// Whether the deployment had ended before the evaluation was created. Its result then does not concern the current request.
@@ -225,31 +317,34 @@ impl<'a> Follower<'a> {
         }
     }
 
-    async fn until_deployed(&mut self, id: &str) -> Outcome {
+    async fn until_deployed(&mut self, id: &str) -> anyhow::Result<Ending> {
         let deployment = self.watch_deployment(id).await?;
         let shown = self.progress.id(id).to_owned();
         match deployment.status {
             DeploymentStatus::Failed => {
                 self.print(vec![Line::Headline(format!("Deployment {shown:?} failed: {}", deployment.status_description))])?;
+                let mut rollback = None;
                 if self.was_reverted(&deployment).await?
-                    && let Some(rollback) = self.next_deployment(&deployment).await?
+                    && let Some(id) = self.next_deployment(&deployment).await?
                 {
-                    self.watch_deployment(&rollback).await?;
+                    rollback = Some(self.watch_deployment(&id).await?.status);
                 }
-                Ok(Exit::DeploymentFailed)
+                Ok(Ending::Failed { deployment: Box::new(deployment), rollback })
             }
             DeploymentStatus::Cancelled => {
                 self.print(vec![Line::Headline(format!("Deployment {shown:?} was cancelled: {}", deployment.status_description))])?;
-                Ok(Exit::DeploymentFailed)
+                Ok(Ending::Cancelled(Box::new(deployment)))
             }
-            DeploymentStatus::Successful => Ok(Exit::Ok),
+            DeploymentStatus::Successful => Ok(Ending::Done),
             _ if !deployment_ended_or_waits(&deployment) => {
-                self.print_missing_capacity(&deployment).await?;
-                Ok(Exit::NotAchieved)
+                if !self.is_silent {
+                    self.print_missing_capacity(&deployment).await?;
+                }
+                Ok(Ending::Unplaced)
             }
             _ => {
                 self.print(vec![Line::Headline(format!("Deployment {shown:?} waits: {}", deployment.status_description))])?;
-                Ok(Exit::Ok)
+                Ok(Ending::Waits(Box::new(deployment)))
             }
         }
     }
@@ -259,6 +354,7 @@ impl<'a> Follower<'a> {
         self.print(vec![Line::Headline(format!("Monitoring deployment {shown:?}"))])?;
         let mut index = 0;
         let mut checks = FailingChecks::default();
+        let mut has_named_deadline = false;
         let mut unplaced_since: Option<Instant> = None;
         loop {
             let response = retry(|| self.client.await_deployment(id, index, POLL_INTERVAL)).await?;
@@ -279,7 +375,16 @@ impl<'a> Follower<'a> {
                 }
                 return Ok(response.value);
             }
-            self.print(checks.news(self.client, &response.value).await)?;
+            if !self.is_silent {
+                self.print(checks.news(self.client, &response.value).await)?;
+            }
+            let failed = problems.iter().find(|problem| problem.kind == ProblemKind::Failed);
+            if let Some(group) = failed.and_then(|problem| response.value.task_groups.get(&problem.group))
+                && may_return_early
+                && !std::mem::replace(&mut has_named_deadline, true)
+            {
+                self.print(vec![Line::Detail(giving_up(group, Timestamp::now()))])?;
+            }
             // Missing capacity can be temporary: a node may be about to join, or another job may end.
             unplaced_since = problems.iter().any(is_unplaced).then(|| unplaced_since.unwrap_or_else(Instant::now));
             let waited = unplaced_since.map(|since| since.elapsed());
@@ -320,6 +425,9 @@ impl<'a> Follower<'a> {
     /// Prints what is new about the job's steps, or that the job waits for earlier runs. Returns its [`Self::condition`].
     async fn print_steps(&mut self, job: &str) -> io::Result<Option<JobCondition>> {
         let Ok(summary) = self.client.job_summary(job).await else { return Ok(None) };
+        if self.is_silent {
+            return Ok(summary.condition);
+        }
         if let Some(waiting) = summary.condition.as_ref().filter(|condition| condition.status == ConditionStatus::Waiting) {
             print(&format!("Job {job:?} is {}", condition::sentence(waiting)))?;
         } else if let Some(text) = self.steps.report(&summary, self.style) {
@@ -331,6 +439,9 @@ impl<'a> Follower<'a> {
     /// Prints the job's problems that have not been printed yet. Returns all of its problems.
     async fn print_problems(&mut self, job: &str) -> io::Result<Vec<JobProblem>> {
         let Some(condition) = self.print_steps(job).await? else { return Ok(Vec::new()) };
+        if self.is_silent {
+            return Ok(condition.problems);
+        }
         let unreported = JobCondition { problems: self.progress.new_problems(&condition.problems), ..condition };
         let problems = Problems::of(self.client, &unreported).await;
         if !problems.is_empty() {
@@ -360,6 +471,9 @@ impl<'a> Follower<'a> {
     }
 
     fn print(&self, lines: Vec<Line>) -> io::Result<()> {
+        if self.is_silent {
+            return Ok(());
+        }
         for line in lines {
             let moment = time::at(Timestamp::now().0);
             match line {
@@ -369,6 +483,11 @@ impl<'a> Follower<'a> {
         }
         Ok(())
     }
+}
+
+/// Only an operator can mend this. Other reasons for which nodes are excluded can pass, such as a volume that is being made.
+fn lacks_driver_everywhere(metric: &AllocationMetric) -> bool {
+    metric.nodes_evaluated > 0 && metric.constraint_filtered.get("missing drivers") == Some(&metric.nodes_evaluated)
 }
 
 /// The index for the next blocking query. It is reset to 0 if the agent's index went backwards.
@@ -384,6 +503,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::*;
+    use crate::exit::Exit;
     use pannier_client::ClientOptions;
     use pannier_client::loopback::{FakeResponse, agent};
 
