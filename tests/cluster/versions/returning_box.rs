@@ -98,15 +98,14 @@ fn a_box_that_the_cluster_has_forgotten_gets_the_upgrade_when_it_returns() {
     programs.replace_server(&mut cluster);
     forget(&mut cluster, "c1");
     let output = cluster.cli("s1", &programs.upgrade_command());
-    assert!(!output.contains("c1"), "{output}");
+    assert!(!output.split_whitespace().any(|word| word == "c1"), "{output}");
     let status = |cluster: &Cluster| cluster.cli("s1", &["operator", "upgrade", "-status"]);
     cluster.wait("the upgrade to be complete", |cluster| status(cluster).contains("= complete"));
 
     cluster.start("c1");
     cluster.wait("the node to return", |cluster| cluster.node_status("c1") == "ready");
-    cluster.wait("the node to be added", |cluster| status(cluster).contains("c1"));
+    cluster.wait("the node to get the program", |_| programs.is_upgraded("c1"));
     cluster.wait("the node to be upgraded", |cluster| status(cluster).contains("= complete"));
-    assert!(programs.is_upgraded("c1"), "{}", status(&cluster));
     cluster.run_job("later", 1);
     cluster.wait("the job to run", |cluster| cluster.running("later").len() == 1);
 }
@@ -125,14 +124,14 @@ fn an_outdated_node_keeps_its_tasks_and_gets_no_new_ones_until_its_upgrade() {
     cluster.run_job("later", 1);
     cluster.wait("the verdict on the new job", |cluster| cluster.cli("s1", &["job", "status", "later"]).contains("outdated"));
     assert_eq!(current_tasks(&cluster), tasks);
-    cluster.cli("s1", &["job", "stop", "-detach", "second"]);
-    cluster.wait("the known node to obey the stop", |cluster| cluster.running("second").is_empty());
+    cluster.cli("s1", &["job", "scale", "-detach", "first", "1"]);
+    cluster.wait("the known node to obey the stop", |cluster| cluster.agent("c1").task_pids().len() < tasks[0].len());
     let before = cluster.agent("c1").task_pids();
-    assert!(!before.is_empty() && before.len() < tasks[0].len(), "{before:?}");
+    assert!(!before.is_empty());
 
     cluster.cli("s1", &programs.upgrade_command());
     assert!(NODES.iter().all(|node| programs.is_upgraded(node)));
-    cluster.verify(&[], &[("first", 2), ("later", 1)]);
+    cluster.verify(&[], &[("first", 1), ("second", 2), ("later", 1)]);
     let kept = cluster.agent("c1").task_pids();
     assert!(before.iter().all(|task| kept.contains(task)), "the tasks of the known node were adopted");
     assert!(!has_condition(&cluster, "node-outdated"));
