@@ -5,7 +5,7 @@ migrate) exec psql "$DATABASE_URL" -c "create table if not exists orders (name t
 ./report) exec psql "$DATABASE_URL" -Atc "select count(*) || ' orders' from orders" ;;
 worker) exec sleep 86400 ;;
 esac
-echo Listening on port 8000
+echo 'Traceback (most recent call last):'
 busybox mkdir -p /tmp/site/cgi-bin
 cd /tmp/site
 [ "$RELEASE" = 1.2 ] || echo well >health
