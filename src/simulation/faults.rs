@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::fakes::disk::SmallDisk;
 use crate::machine::Shutdown;
 use crate::network::{Address, Conditions};
 use crate::scenario::{Act, Fault};
@@ -80,6 +81,10 @@ impl Cluster {
             let choice = |fault| active.iter().find(|episode| episode.fault_of(number) == Some(fault)).map(|episode| episode.choice as u64);
             machine.is_stalled = choice(Fault::Stall).is_some();
             machine.is_disk_full = choice(Fault::FullDisk).is_some();
+            let mut world = self.context.world();
+            let disk = &mut world.machines[number].small_disk;
+            *disk = choice(Fault::SmallDisk).map(|choice| disk.unwrap_or_else(|| SmallDisk::of_choice(choice)));
+            drop(world);
             machine.clock_error =
                 choice(Fault::WrongClock).map_or(0, |choice| (choice as i64 - MAX_CLOCK_ERROR.as_secs() as i64) * 1_000_000_000);
             if let Some(setup) = &machine.server_setup {

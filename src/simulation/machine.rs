@@ -7,6 +7,7 @@ use tokio::task::JoinHandle;
 
 use crate::agent::{Agent, ServerSetup};
 use crate::executor::Executor;
+use crate::fakes::disk;
 use crate::fakes::host::FakeHost;
 use crate::fakes::keeper::{self, KeeperProcess, Order};
 use crate::network::{Address, Call, Content, Message};
@@ -120,6 +121,7 @@ impl Machine {
             uptime: world.uptime(self.host.machine),
             clock_error: self.clock_error,
             is_disk_full: self.is_disk_full,
+            free_disk: world.machines[self.host.machine].small_disk.map_or(disk::USUAL_FREE, |disk| disk.free),
         });
         drop(world);
         if let Some(keeper) = &mut self.keeper {

@@ -8,6 +8,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::fakes::disk;
 use pannier_util::clock::Timestamp;
 use pannier_util::random::split_mix;
 
@@ -36,12 +37,14 @@ pub struct Kernel {
     /// How far the wall clock is off, in nanoseconds.
     pub clock_error: i64,
     pub is_disk_full: bool,
+    /// In GiB, unless the disk is full.
+    pub free_disk: u64,
 }
 
 impl Kernel {
     /// A machine without faults.
     pub const fn at(elapsed: Duration) -> Self {
-        Self { machine: None, elapsed, uptime: elapsed, clock_error: 0, is_disk_full: false }
+        Self { machine: None, elapsed, uptime: elapsed, clock_error: 0, is_disk_full: false, free_disk: disk::USUAL_FREE }
     }
 }
 
@@ -110,12 +113,16 @@ unsafe extern "C" fn statvfs(path: *const c_char, result: *mut libc::statvfs) ->
     // SAFETY: the structure consists of integers.
     let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };
     disk.f_frsize = 1 << 30;
-    disk.f_blocks = 100;
+    disk.f_blocks = disk::SIZE;
     // SAFETY: the path is that of this call.
     let path = unsafe { CStr::from_ptr(path) }.to_string_lossy();
     let machine = path.split_once(NODE_DIRECTORY).map(|(machine, _)| machine);
     disk.f_fsid = BuildHasherDefault::<DefaultHasher>::new().hash_one(machine);
-    disk.f_bavail = if machine.is_some() && KERNEL.get().is_disk_full { 0 } else { 50 };
+    disk.f_bavail = match machine {
+        None => disk::USUAL_FREE,
+        Some(_) if KERNEL.get().is_disk_full => 0,
+        Some(_) => KERNEL.get().free_disk,
+    };
     disk.f_bfree = disk.f_bavail;
     // SAFETY: the caller's pointer is to such a structure.
     unsafe { result.write(disk) };

@@ -2,6 +2,7 @@
 
 mod kept;
 mod moves;
+mod room;
 mod sites;
 mod sources;
 mod upgrades;

@@ -77,6 +77,8 @@ pub struct MachineRecord {
     pub booted_at: Duration,
     /// The releases whose images it has.
     pub images: BTreeSet<usize>,
+    /// While it has the fault of that name.
+    pub small_disk: Option<crate::fakes::disk::SmallDisk>,
     /// From the request for a hold until its end is confirmed.
     pub is_held: bool,
     pub node: Weak<NodeHandle>,

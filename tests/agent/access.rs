@@ -75,7 +75,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/operator/raft/configuration", "GET /v1/acl/policies", "GET /v1/acl/policy/{name}",
         "GET /v1/acl/explain", "GET /v1/acl/roles", "GET /v1/acl/role/{id}", "GET /v1/acl/role/name/{name}", "GET /v1/acl/token/{id}",
         "GET /v1/operator/rebalance", "GET /v1/operator/crossings",
-        "GET /v1/network/check", "GET /v1/client/network",
+        "GET /v1/network/check", "GET /v1/client/network", "GET /v1/client/disks",
         "GET /v1/operator/scheduler/configuration", "GET /v1/operator/keyring/keys", "GET /v1/operator/autopilot/configuration",
         "GET /v1/operator/autopilot/health", "GET /v1/openapi.json", "GET /v1/volume/host/{id}/moves",
         "GET /v1/quotas", "GET /v1/quota/{name}", "GET /v1/quota-usages", "GET /v1/quota/usage/{name}",

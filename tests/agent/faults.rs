@@ -311,7 +311,7 @@ fn who_takes_the_last_of_the_disk_is_ended() {
     assert!(events.contains("exceeded its disk limit"), "{events}");
     let status = agent.cli_ok(&["job", "status", "greedy"]);
     assert!(!status.contains("signal 9"), "{status}");
-    agent.wait("the node to say it", || agent.cli_ok(&["status"]).contains("the disk is nearly full"));
+    agent.wait("the node to say it", || agent.cli_ok(&["status"]).contains(" is nearly full"));
     assert_eq!(agent.count("modest", "running"), 1);
     agent.interrupt();
     drop(disk);

@@ -95,6 +95,7 @@ mod renames;
 mod repeated_requests;
 mod restarts;
 mod reverts;
+mod room;
 mod rounds;
 mod route_tags;
 mod run_cost;

@@ -3,8 +3,10 @@
 use std::fs;
 
 use pannier_kit::cluster::Cluster;
-use pannier_kit::containers::{Registry, can_run};
+use pannier_kit::containers::{Registry, can_run, write_image_with};
+use pannier_kit::disk::SmallDisk;
 use pannier_kit::scripts::{CONTAINER, Script};
+use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
 
 struct Site {
@@ -110,4 +112,29 @@ fn the_end_of_a_maintenance_interrupts_no_service() {
     site.registry.launch();
     let run = end(&site);
     assert!(run["Moves"].as_array().is_some_and(|moves| moves.len() == 1 && moves[0]["Status"] == "done"), "{run}");
+}
+
+#[test]
+fn a_push_goes_to_another_node_if_the_first_has_no_room() {
+    let Some(mut cluster) = can_run(&["busybox"]).then(|| Cluster::of_servers("full-holder", &["s1", "c1", "c2"])).flatten() else {
+        return;
+    };
+    let small = SmallDisk::at(cluster.agent("c1").data_dir());
+    cluster.join_clients(&["c1"]);
+    let push = |cluster: &Cluster, name: &str, bytes: usize| {
+        let mut noise = vec![0; bytes];
+        SystemRandom::new().fill(&mut noise).unwrap();
+        let archive = cluster.agent("s1").data_dir().join("image.tar");
+        write_image_with(&archive, name, &[("noise", &noise)]);
+        cluster.cli("s1", &["image", "push", archive.to_str().expect("UTF-8")])
+    };
+    cluster.join_clients(&["c2"]);
+    // An eligible node is asked first.
+    cluster.cli("s1", &["node", "eligibility", "-disable", "c2"]);
+    small.leave_mib(10);
+
+    let pushed = push(&cluster, "till:1", 6 << 20);
+    assert!(pushed.contains("to c2:"), "{pushed}");
+    let node = format!("/v1/node/{}", cluster.node_id("c1"));
+    cluster.wait("the report of the full node", |cluster| cluster.get(&node).to_string().contains("has no room for"));
 }

@@ -57,6 +57,19 @@ impl SmallDisk {
         Self(Mount::tmpfs(&path, "size=128m,mode=0700"))
     }
 
+    pub fn of_mib(path: &Path, mib: u32) -> Self {
+        Self(Mount::tmpfs(path, &format!("size={mib}m,mode=0700")))
+    }
+
+    /// Fills the disk until this much is free. Returns the file to remove to free the space.
+    pub fn leave_mib(&self, mib: u64) -> PathBuf {
+        let filler = self.0.0.join("filler");
+        let free = pannier_files::space::usage(&self.0.0).expect("the disk is mounted").available_bytes;
+        let length = free.checked_sub(mib << 20).expect("more than that is free");
+        must(Command::new("fallocate").args(["-l", &length.to_string()]).arg(&filler));
+        filler
+    }
+
     pub fn with_inodes(path: &Path, count: u32) -> Self {
         Self(Mount::tmpfs(path, &format!("size=128m,nr_inodes={count},mode=0700")))
     }

@@ -205,7 +205,7 @@ async fn what_cannot_be_executed_is_said_and_leaves_nothing() {
     let launcher = bench.launcher();
     let message = |error: StartError| match error {
         StartError::Permanent(message) => message,
-        StartError::Transient(message) | StartError::Unreachable(message) => panic!("another try would not help: {message}"),
+        other => panic!("another try would not help: {other:?}"),
     };
     let error = launcher.launch(&bench.plan("nosuch", &["/bin/nosuch"])).await.err().unwrap();
     assert_eq!(message(error), "fork/exec /bin/nosuch: no such file or directory");

@@ -17,7 +17,7 @@ use crate::images::server_images::ServerImages;
 use crate::ingress::LocalIngress;
 use crate::measurements::history::LocalHistory;
 use crate::measurements::node_metrics;
-use crate::measurements::node_stats::{host_stats_of, resource_usage, usage_of};
+use crate::measurements::node_stats::{disks_of, host_stats_of, resource_usage, usage_of};
 use crate::measurements::usage::{Usage, Window};
 use pannier_api::handles::{
     self, ByteStream, ExecInputs, ExecOutputs, ExecRequest, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest,
@@ -41,7 +41,7 @@ use pannier_wire::types::allocation::{AllocationControlRequest, ControlAction};
 use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::node::NodeMetaResponse;
 use pannier_wire::types::stats::TaskResourceUsage;
-use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
+use pannier_wire::types::stats::{AllocResourceUsage, HostStats, NodeDisk};
 
 /// Size of the pieces in which a file is read.
 const PIECE: usize = 64 * 1024;
@@ -178,6 +178,10 @@ impl NodeApi for LocalNode {
             Ok(node_checks::results(alloc, &name, checks))
         }
         .boxed()
+    }
+
+    fn disks(&self) -> BoxFuture<'_, Vec<NodeDisk>> {
+        async move { disks_of(&*self.0.disks().await) }.boxed()
     }
 
     fn host_stats(&self) -> PendingResult<'_, HostStats> {

@@ -92,8 +92,11 @@ impl<'a> PushedParts<'a> {
             let digest = chunk.digest.as_deref().map(parse_digest).transpose()?;
             let written =
                 blobs.upload(&chunk.namespace, &Chunk { upload: chunk.upload, offset: chunk.offset, bytes: &chunk.bytes, digest });
-            written
-                .map_err(|cause| if matches!(cause, Cause::Invalid(_)) { NodeError::Invalid(cause.to_string()) } else { internal(cause) })
+            written.map_err(|cause| match cause {
+                Cause::Invalid(_) => NodeError::Invalid(cause.to_string()),
+                Cause::NoRoom(_) => NodeError::NoRoom(cause.to_string()),
+                _ => internal(cause),
+            })
         };
         async move { blocking::run(write).await.map_err(internal)? }.boxed()
     }

@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pannier_files::room::{Contents, Kind};
 use pannier_model::MegaHertz;
+use pannier_node::DiskMeasurement;
 use pannier_node::stats;
 use pannier_runtime::driver::{GuestMemory, TaskStats};
-use pannier_wire::types::stats::{AllocResourceUsage, CpuStats, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats};
+use pannier_wire::types::stats::{
+    AllocResourceUsage, CpuStats, DiskContent, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats, NodeDisk,
+};
 use pannier_wire::types::stats::{ResourceUsage, TaskResourceUsage};
 
 pub fn usage_of(tasks: BTreeMap<String, TaskResourceUsage>) -> AllocResourceUsage {
@@ -73,6 +77,20 @@ fn guest_memory(memory: &GuestMemory) -> serde_json::Value {
         "IntDenominatorVal": memory.total >> 20,
     });
     serde_json::json!({"Vendor": "qemu", "Type": "vm", "Name": "guest", "InstanceStats": {"memory": {"Summary": summary}}})
+}
+
+pub fn disks_of(measurement: &DiskMeasurement) -> Vec<NodeDisk> {
+    let content =
+        |(kind, bytes): &(Kind, u64)| DiskContent { kind: kind.name().to_owned(), bytes: *bytes, deleted_for_room: !kind.is_data() };
+    let describe = |disk: &Contents| NodeDisk {
+        mountpoint: disk.mount_point.display().to_string(),
+        size: disk.total_bytes,
+        available: disk.free_bytes,
+        floor: disk.floor_bytes,
+        contents: disk.kinds.iter().map(content).collect(),
+        measured_at: measurement.at.rfc3339(),
+    };
+    measurement.disks.iter().map(describe).collect()
 }
 
 /// The resources that the machine uses. CPU time is the difference between two measurements. `rate` is the total clock rate of all cores.

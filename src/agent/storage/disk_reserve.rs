@@ -17,6 +17,7 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 use tracing::{info, warn};
 
+use pannier_files::space;
 use pannier_util::blocking;
 use pannier_util::byte_size::human_size;
 use pannier_util::sync::lock;
@@ -244,7 +245,7 @@ fn advice(data_dir: &Path, disk: Disk) -> String {
         ("client/images", "container images (`pannier image prune` removes unused ones)"),
         ("server", "the cluster's state (do not delete it)"),
     ];
-    let inside = inside.map(|(name, content)| (disk_usage(data_dir.join(name)), format!("in {name}: {content}")));
+    let inside = inside.map(|(name, content)| (space::used_bytes([data_dir.join(name).as_path()]), format!("in {name}: {content}")));
     let known = inside.iter().map(|(bytes, _)| bytes).sum();
     let used = Disk::of(data_dir).map_or(0, |now| now.total_bytes.saturating_sub(now.free_bytes));
     let mut parts = vec![(used.saturating_sub(known), "in other files on this disk (`du -x` finds them)".to_owned())];
@@ -258,24 +259,6 @@ fn advice(data_dir: &Path, disk: Disk) -> String {
         format!("Free at least {}", human_size(wanted * FILE_SIZE))
     };
     format!("{amount}. Used are {}", parts.join("; "))
-}
-
-/// The bytes that the files below `root` take on its file system.
-fn disk_usage(root: PathBuf) -> u64 {
-    let Ok(device) = fs::metadata(&root).map(|metadata| metadata.dev()) else { return 0 };
-    let (mut bytes, mut directories) = (0, vec![root]);
-    while let Some(directory) = directories.pop() {
-        // Files may disappear during the walk.
-        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let Some(metadata) = entry.metadata().ok().filter(|metadata| metadata.dev() == device) else { continue };
-            if metadata.is_dir() {
-                directories.push(entry.path());
-            } else {
-                bytes += metadata.blocks() * BLOCK_SIZE / metadata.nlink().max(1);
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

@@ -159,12 +159,11 @@ impl HashedFiles {
         blocking::run(remove).await?
     }
 
-    /// Deletes the files that were not renewed within `grace`, the least recently used first, until `is_enough`. Blocks.
-    pub fn shrink(&self, grace: Duration, is_enough: impl Fn() -> bool) -> io::Result<()> {
+    /// Deletes the least recently used files until `is_enough`. Blocks.
+    pub fn shrink(&self, is_enough: impl Fn() -> bool) -> io::Result<()> {
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let mut ids: Vec<FileId> = entries.filter_map(|entry| FileId::parse(&entry.file_name().to_string_lossy())).collect();
         let used_at = lock(&self.used_at);
-        ids.retain(|id| used_at.get(id).is_none_or(|since| since.elapsed() >= grace));
         ids.sort_by_key(|id| (used_at.get(id).copied(), *id));
         ids.into_iter().take_while(|_| !is_enough()).try_for_each(|id| fs::remove_file(self.path(id)))
     }

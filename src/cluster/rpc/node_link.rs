@@ -58,10 +58,11 @@ pub mod path {
     pub const NETWORK_UPDATE: &str = "/v1/node/network-update";
     pub const NETWORK_REPORT: &str = "/v1/node/network-report";
     pub const INPUT_TRANSFER: &str = "/v1/node/input-transfer";
-    /// Only servers ask this and the next two, of each other.
+    /// Only servers ask this and the next three, of each other.
     pub const HAS_FILE: &str = "/v1/node/has-file";
     pub const FILE_TRANSFER: &str = "/v1/node/file-transfer";
     pub const FETCH_FILE: &str = "/v1/node/fetch-file";
+    pub const RELEASE_INPUTS: &str = "/v1/node/release-inputs";
 }
 
 /// An allocation that the node has to run, with its job specification.

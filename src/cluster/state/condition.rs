@@ -12,6 +12,8 @@ use self::instance::Instance;
 use super::State;
 use super::problem_order::causes_first;
 use super::runs::outcome::failure_of_allocation;
+use pannier_model::download::{DownloadKey, Purpose};
+use pannier_model::node::DISK_PROBLEM;
 use pannier_model::{
     AllocId, Allocation, Deployment, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeId, NodeStatus, Text, node_pool,
 };
@@ -218,6 +220,9 @@ impl State {
         let has_recovered = || all_run && specifications.iter().all(|index| self.is_same_as(job, *index));
         let failed_deployment = self.failed_deployment(job).filter(|_| !has_recovered());
         condition.problems.extend(failed_deployment);
+        for (group, cause) in self.latest_deployment(&job.key).into_iter().flat_map(|row| self.downloads_without_room(row)) {
+            add(&mut condition.problems, JobProblem { kind: ProblemKind::Starting, group, count: 1, cause, example: None, next_try: None });
+        }
         condition.problems.sort_by(|a, b| a.kind.cmp(&b.kind).then(b.count.cmp(&a.count)));
         let is_open_run = || job.is_run() && self.unfinished_status(job).is_some();
         condition.health = match condition.problems.first().map(|problem| problem.kind) {
@@ -236,6 +241,18 @@ impl State {
         };
         causes_first(job, &mut condition.problems);
         ConditionDetails { condition, unknown, nodes }
+    }
+
+    /// The groups whose downloads for the deployment are on nodes that report a lack of room, each with that report.
+    pub fn downloads_without_room(&self, deployment: &Deployment) -> Vec<(Text, String)> {
+        if deployment.groups.values().all(|group| group.downloading == 0) {
+            return Vec::new();
+        }
+        let describe = |key: &DownloadKey| {
+            let node = self.node(key.node)?;
+            Some((key.group.clone(), format!("on node {}, {}", node.name, node.attributes.get(DISK_PROBLEM)?)))
+        };
+        self.downloads_for(Purpose::Update(deployment.id)).filter(|row| row.is_open()).filter_map(|row| describe(&row.key)).collect()
     }
 
     /// Whether the specification that was registered at `index` is that of `job`.

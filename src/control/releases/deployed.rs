@@ -64,6 +64,8 @@ pub struct Rollout {
     pub stage: Option<StageState>,
     /// The services whose images are being downloaded.
     pub downloading: BTreeSet<Text>,
+    /// Those of them whose node reports a lack of room, with that report.
+    pub without_room: BTreeMap<Text, String>,
     /// The services with unhealthy containers, or with too few.
     pub incomplete: BTreeSet<Text>,
 }

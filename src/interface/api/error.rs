@@ -116,6 +116,7 @@ impl From<NodeError> for ApiError {
             NodeError::UnknownAllocation(_) | NodeError::UnknownTask(_) | NodeError::FileNotFound(_) => StatusCode::NOT_FOUND,
             NodeError::Forbidden(_) => StatusCode::FORBIDDEN,
             NodeError::Invalid(_) => StatusCode::BAD_REQUEST,
+            NodeError::NoRoom(_) => StatusCode::INSUFFICIENT_STORAGE,
             NodeError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())

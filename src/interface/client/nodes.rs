@@ -10,7 +10,7 @@ use pannier_wire::types::maintenance::{MaintenanceCancellation, NodeMaintenance}
 use pannier_wire::types::node::{
     Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeMetaRequest, NodeMetaResponse, NodeUpdateResponse,
 };
-use pannier_wire::types::stats::HostStats;
+use pannier_wire::types::stats::{HostStats, NodeDisk};
 
 impl Client {
     pub async fn list_nodes(&self, rows: impl Into<Rows<'_>>) -> Result<Vec<NodeListStub>, ClientError> {
@@ -76,6 +76,10 @@ impl Client {
 
     pub async fn change_node_meta(&self, request: &NodeMetaRequest) -> Result<NodeMetaResponse, ClientError> {
         self.put(ApiRequest::new(Method::PUT, &["client", "metadata"]).query("node_id", &request.node_id), request).await
+    }
+
+    pub async fn node_disks(&self, node_id: &str) -> Result<Vec<NodeDisk>, ClientError> {
+        self.fetch(ApiRequest::get(&["client", "disks"]).query("node_id", node_id)).await
     }
 
     pub async fn host_stats(&self, node_id: &str) -> Result<HostStats, ClientError> {

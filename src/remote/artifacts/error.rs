@@ -3,6 +3,7 @@
 use std::io;
 
 use pannier_download::DownloadError;
+use pannier_files::room::Refusal;
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to download artifact \"{artifact}\": {problem}")]
@@ -16,6 +17,13 @@ impl ArtifactError {
     /// Whether another attempt on this node would fail, too.
     pub fn is_permanent(&self) -> bool {
         matches!(self.problem, Problem::Invalid(_))
+    }
+
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match &self.problem {
+            Problem::NoRoom(refusal) => Some(refusal),
+            _ => None,
+        }
     }
 }
 
@@ -40,11 +48,18 @@ pub enum Problem {
     Place(String),
     #[error("cannot keep it in {directory} meanwhile: {error}")]
     Scratch { directory: String, error: io::Error },
+    #[error(transparent)]
+    NoRoom(#[from] Refusal),
+    #[error("the repository does not fit on the node's disk; `pannier node status` shows what fills it")]
+    RepositoryTooLarge,
 }
 
 impl From<DownloadError> for Problem {
     fn from(error: DownloadError) -> Self {
-        Self::Download { error }
+        match error {
+            DownloadError::NoRoom(refusal) => Self::NoRoom(refusal),
+            error => Self::Download { error },
+        }
     }
 }
 

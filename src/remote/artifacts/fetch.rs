@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
-use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{ArtifactError, Problem, shown};
 use crate::options::ArtifactOptions;
 use crate::place::{Content, Placement};
-use crate::placer::{Input, place};
+use crate::placer::{Input, make_room, place};
 use crate::plan::{Landing, NO_DIRECTORY, Plan, plan};
 use crate::scratch::Scratch;
 use crate::{checksum, git, http, lfs, node_files, s3};
 use pannier_download::{Activity, Expected, Location, Source};
 use pannier_files::confined::{self, Links};
+use pannier_files::room;
 use pannier_model::artifact_checksum::ArtifactChecksum;
 use pannier_model::artifact_source::Getter;
 use pannier_util::go_duration;
@@ -88,12 +88,7 @@ impl Downloaded {
     /// The same content for another allocation, with the same path in it. `None` if it has to be downloaded again.
     pub fn copy_for(&self, destination: &Destination) -> Option<Self> {
         let Staged { placement, input, scratch, lfs_pointer } = self.content.as_ref()?;
-        // A duplicate of the descriptor would share its offset.
-        let reopen = |file: &File| File::open(format!("/proc/self/fd/{}", file.as_raw_fd())).ok();
-        let input = match input {
-            Input::File(file) => Input::File(reopen(file)?),
-            Input::Directory(directory) => Input::Directory(reopen(directory)?),
-        };
+        let input = input.reopen().ok()?;
         let placement = Placement { root: destination.root.clone(), owner: destination.owner, ..placement.clone() };
         Some(Self {
             shown: self.shown.clone(),
@@ -136,7 +131,11 @@ impl Fetcher {
     /// Puts an artifact into the task's directory. It replaces files of the same name.
     pub async fn place(&self, downloaded: Downloaded) -> Result<(), ArtifactError> {
         let Some(Staged { placement, input, scratch: _scratch, .. }) = downloaded.content else { return Ok(()) };
-        place(&self.placer, &placement, input).await.map_err(|problem| ArtifactError { artifact: downloaded.shown, problem })
+        let placed = async {
+            make_room(&self.placer, &placement, &input).await?;
+            place(&self.placer, &placement, input).await
+        };
+        Box::pin(placed).await.map_err(|problem| ArtifactError { artifact: downloaded.shown, problem })
     }
 
     /// Unpacks a user's tar archive, compressed or not, with the limits of artifacts. It may always have `min_entries`.
@@ -150,6 +149,7 @@ impl Fetcher {
             owner: destination.owner,
             max_bytes: self.options.decompression_size_limit,
             max_entries: self.options.decompression_file_count_limit.max(min_entries),
+            only_measures: false,
         };
         place(&self.placer, &placement, Input::File(archive)).await.map_err(|problem| problem.to_string())
     }
@@ -192,6 +192,7 @@ impl Fetcher {
             // Downloads have a separate limit.
             max_bytes: if matches!(content, Content::File | Content::Tree) { u64::MAX } else { self.options.decompression_size_limit },
             max_entries: self.options.decompression_file_count_limit,
+            only_measures: false,
         };
         let lfs_pointer = match plan.getter {
             Getter::Git => {
@@ -210,7 +211,8 @@ impl Fetcher {
                 if plan.url.scheme() == "file" {
                     node_files::open_allowed(&self.options.file_source_dirs, Path::new(&percent::decode_lossy(plan.url.path())))?;
                 }
-                let cloned = git::clone(&plan.url, &plan.options, request.insecure, variables, scratch.path()).await?;
+                let cloning = Box::pin(git::clone(&plan.url, &plan.options, request.insecure, variables, scratch.path()));
+                let cloned = room::watch_writer(scratch.path(), cloning).await.ok_or(Problem::RepositoryTooLarge)??;
                 return opened(&cloned).map(Input::Directory);
             }
             Getter::File => {

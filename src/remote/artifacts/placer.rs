@@ -4,12 +4,16 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use tokio::process::Command;
 
 use crate::error::Problem;
-use crate::place::Placement;
+use crate::place::{Content, Placement, Size};
+use pannier_files::room::Need;
+use pannier_files::space;
+use pannier_util::blocking;
 
 pub enum Input {
     File(File),
@@ -17,8 +21,48 @@ pub enum Input {
     Directory(File),
 }
 
-/// Runs the child process. `program`: the program that runs [`crate::place::main`], with its first arguments.
+impl Input {
+    /// A duplicate of the descriptor would share its offset.
+    pub fn reopen(&self) -> io::Result<Self> {
+        match self {
+            Self::File(file) => File::open(path_of(file)).map(Self::File),
+            Self::Directory(directory) => File::open(path_of(directory)).map(Self::Directory),
+        }
+    }
+}
+
+fn path_of(file: &File) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
+/// Asks the owner of the disk for the room that [`place`] will take.
+pub async fn make_room(program: &[OsString], placement: &Placement, input: &Input) -> Result<(), Problem> {
+    let failed = |error: io::Error| Problem::Place(error.to_string());
+    // Inside the allocation's directory, the kernel would report its quota as the disk.
+    let path = placement.root.parent().unwrap_or(&placement.root);
+    let size = match placement.content {
+        Content::File | Content::Tree => {
+            let (Input::File(stored) | Input::Directory(stored)) = input;
+            let stored = path_of(stored);
+            let bytes = blocking::run(move || space::used_bytes([stored.as_path()])).await.map_err(failed)?;
+            Size { bytes, entries: 0 }
+        }
+        Content::Compressed | Content::Tar | Content::Zip => {
+            let measuring = Placement { only_measures: true, ..placement.clone() };
+            let output = run(program, &measuring, input.reopen().map_err(failed)?).await?;
+            serde_json::from_slice(&output).map_err(|error| failed(error.into()))?
+        }
+    };
+    Ok(Need { path, bytes: size.bytes, inodes: size.entries }.make()?)
+}
+
+/// Writes the content. `program`: the program that runs [`crate::place::main`], with its first arguments.
 pub async fn place(program: &[OsString], placement: &Placement, input: Input) -> Result<(), Problem> {
+    run(program, placement, input).await.map(drop)
+}
+
+/// Runs the child process, and returns its output.
+async fn run(program: &[OsString], placement: &Placement, input: Input) -> Result<Vec<u8>, Problem> {
     let failed = |reason: String| Problem::Place(reason);
     let (program, args) = program.split_first().ok_or_else(|| failed("no program is configured for it".to_owned()))?;
     let placement = serde_json::to_string(placement).map_err(|error| failed(error.to_string()))?;
@@ -44,15 +88,15 @@ pub async fn place(program: &[OsString], placement: &Placement, input: Input) ->
         let message: String = String::from_utf8_lossy(message).trim().chars().take(500).collect();
         return Err(failed(if message.is_empty() { output.status.to_string() } else { message }));
     }
-    match sending {
-        Some(sending) => sending.await.map_err(io::Error::other).flatten().map_err(|error| failed(error.to_string())),
-        None => Ok(()),
+    if let Some(sending) = sending {
+        sending.await.map_err(io::Error::other).flatten().map_err(|error| failed(error.to_string()))?;
     }
+    Ok(output.stdout)
 }
 
 fn send(directory: &File, pipe: File) -> io::Result<()> {
     let mut archive = tar::Builder::new(io::BufWriter::new(pipe));
     archive.follow_symlinks(false);
-    archive.append_dir_all("", format!("/proc/self/fd/{}", directory.as_raw_fd()))?;
+    archive.append_dir_all("", path_of(directory))?;
     archive.into_inner()?.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
 }

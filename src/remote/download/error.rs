@@ -4,6 +4,7 @@ use std::error::Error;
 use std::io;
 use std::time::Duration;
 
+use pannier_files::room::Refusal;
 use pannier_util::errors::root_cause;
 use rustls::{CertificateError, InvalidMessage};
 
@@ -27,6 +28,8 @@ pub enum DownloadError {
     TooLarge { max_size: u64 },
     #[error("cannot write it: {0}")]
     File(String),
+    #[error(transparent)]
+    NoRoom(#[from] Refusal),
     #[error("{0}")]
     Other(String),
 }
@@ -39,7 +42,7 @@ impl DownloadError {
             // GitHub reports its rate limits with 403.
             Self::Status { code: 403, retry_after, .. } => retry_after.is_some(),
             Self::Status { code, .. } => matches!(code, 408 | 425 | 429 | 500..=599),
-            Self::WrongDigest { .. } | Self::TooLarge { .. } | Self::File(_) | Self::Other(_) => false,
+            Self::WrongDigest { .. } | Self::TooLarge { .. } | Self::File(_) | Self::NoRoom(_) | Self::Other(_) => false,
         }
     }
 

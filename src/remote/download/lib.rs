@@ -27,6 +27,7 @@ pub use activity::Activity;
 pub use client::{ClientOptions, client, client_trusting, is_loopback, tls_config};
 use digest::Digest;
 pub use error::{DownloadError, shown_reason};
+use pannier_files::room;
 use pannier_util::backoff::Backoff;
 use part::Part;
 pub use response::{is_same_server, send, success, success_or_reason};
@@ -180,6 +181,9 @@ async fn receive(
     *version = response.headers().get(ETAG).filter(|tag| !tag.as_bytes().starts_with(b"W/")).cloned();
 
     let max_size = expected.size.unwrap_or(expected.max_size);
+    if let Some(announced) = response.content_length().filter(|length| *length <= max_size) {
+        room::make(part.path(), announced)?;
+    }
     loop {
         let bytes = match response.chunk().await {
             Ok(Some(bytes)) => bytes,
@@ -191,6 +195,7 @@ async fn receive(
         };
         for piece in bytes.chunks(PIECE) {
             rate::admit(piece.len()).await;
+            make_room(part, piece.len() as u64, expected).await?;
             part.append(piece).await?;
             if part.length() > max_size {
                 part.restart().await?;
@@ -204,6 +209,34 @@ async fn receive(
         Some(size) if size != part.length() => Err(DownloadError::Interrupted(format!("it ended after {} of {size} bytes", part.length()))),
         _ => Ok(()),
     }
+}
+
+/// Content without a digest starts over after a refusal. It then asks for twice what has arrived, so that the next attempt gets further.
+async fn make_room(part: &mut Part, bytes: u64, expected: &Expected) -> Result<(), DownloadError> {
+    let Err(refusal) = room::make(part.path(), bytes) else { return Ok(()) };
+    part.flush().await?;
+    if expected.digest.is_none() {
+        let wanted = 2 * (part.length() + bytes);
+        part.restart().await?;
+        room::make(part.path(), wanted)?;
+    }
+    Err(refusal.into())
+}
+
+/// Reads the first `length` bytes of the content, in one attempt.
+pub async fn beginning(source: &impl Source, length: usize) -> Result<Vec<u8>, DownloadError> {
+    let range = HeaderValue::try_from(format!("bytes=0-{}", length - 1)).map_err(|error| DownloadError::Other(error.to_string()))?;
+    let mut response = source.open(HeaderMap::from_iter([(RANGE, range)])).await?;
+    let mut content = Vec::new();
+    // A server may ignore the range.
+    while content.len() < length
+        && let Some(bytes) = response.chunk().await?
+    {
+        rate::admit(bytes.len()).await;
+        content.extend_from_slice(&bytes);
+    }
+    content.truncate(length);
+    Ok(content)
 }
 
 /// Counts failures in a row.

@@ -1,7 +1,7 @@
 //! A partially downloaded file and the digest of its content.
 
 use std::io::{self, SeekFrom};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _, BufWriter};
@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _, BufWri
 use crate::digest::{Digest, Hasher};
 
 pub struct Part {
+    path: PathBuf,
     file: BufWriter<File>,
     hasher: Hasher,
     length: u64,
@@ -29,7 +30,11 @@ impl Part {
             hasher.update(&buffer[..count]);
             length += count as u64;
         }
-        Ok(Self { file: BufWriter::with_capacity(buffer.len(), file), hasher, length })
+        Ok(Self { path: path.to_owned(), file: BufWriter::with_capacity(buffer.len(), file), hasher, length })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     pub fn length(&self) -> u64 {

@@ -12,7 +12,7 @@ use crate::install::{Layer, check_platform, install};
 use crate::platform::Machine;
 use crate::reference::Reference;
 use crate::store::{Change, Grant, Image, LayerId, Packed, Shared};
-use crate::unpack::{compression, tar, truncated};
+use crate::unpack::{Room, compression, tar, truncated};
 use pannier_files::confined::{self, Links};
 
 /// Which names the images of an archive get.
@@ -38,11 +38,11 @@ pub async fn load(store: &Shared, archive: &Path, naming: Naming<'_>) -> Result<
     let mut file = File::open(archive).map_err(|error| Cause::Store(format!("cannot read {}: {error}", archive.display())))?;
     let size = file.metadata()?.len();
     // The archive is unpacked like a layer, with the same protection against hostile content.
-    let unpacked = match store.layers.unpack(file.try_clone()?, size).await {
-        Err(Cause::NoRoom(bytes)) => {
-            let _turn = store.layers.make_room(bytes).await?;
+    let unpacked = match store.layers.unpack(file.try_clone()?, size, Room::Unknown).await {
+        Err(Cause::DoesNotFit(needed)) => {
+            let _turn = store.layers.make_room(needed).await?;
             file.rewind()?;
-            store.layers.unpack(file, size).await?
+            store.layers.unpack(file, size, Room::Granted).await?
         }
         unpacked => unpacked?,
     };

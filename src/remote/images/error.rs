@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pannier_download::{DownloadError, shown_reason};
+use pannier_files::room::Refusal;
 use pannier_util::byte_size::human_size;
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -27,10 +28,26 @@ impl ImageError {
         }
     }
 
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Self::Pull { cause: Cause::NoRoom(refusal), .. }
+            | Self::Pushed { cause: Cause::NoRoom(refusal), .. }
+            | Self::Load { cause: Cause::NoRoom(refusal), .. } => Some(refusal),
+            _ => None,
+        }
+    }
+
     /// See [`Cause::is_unreachable`].
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::Pull { cause, .. } | Self::Pushed { cause, .. } if cause.is_unreachable())
     }
+}
+
+/// What an unpacked layer takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LayerSize {
+    pub bytes: u64,
+    pub entries: u64,
 }
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -45,7 +62,7 @@ pub enum Cause {
     #[error("the registry has no such image")]
     NotFound,
     #[error(transparent)]
-    Download(#[from] DownloadError),
+    Download(DownloadError),
     #[error("it took longer than {} s", .0.as_secs())]
     TimedOut(Duration),
     /// Another node has not provided a part of the image.
@@ -57,9 +74,11 @@ pub enum Cause {
     /// The node cannot store the image.
     #[error("cannot store it: {0}")]
     Store(String),
-    /// With the bytes that the unpacked layer needs.
-    #[error("the node's disk has no room for a layer of {}", human_size(*.0))]
-    NoRoom(u64),
+    #[error(transparent)]
+    NoRoom(#[from] Refusal),
+    /// A layer was unpacked before the disk was asked for room, and has reached the floor.
+    #[error("the node's disk has no room for a layer of {}", human_size(.0.bytes))]
+    DoesNotFit(LayerSize),
     /// The servers or another node cannot be reached.
     #[error("{0}")]
     Unreachable(String),
@@ -75,7 +94,8 @@ impl Cause {
     pub(crate) fn is_temporary(&self) -> bool {
         match self {
             Self::Download(error) => error.is_temporary(),
-            Self::TimedOut(_) | Self::Unavailable(_) | Self::Unreachable(_) | Self::Store(_) | Self::NoRoom(_) => true,
+            Self::TimedOut(_) | Self::Unavailable(_) | Self::Unreachable(_) | Self::Store(_) => true,
+            Self::NoRoom(_) | Self::DoesNotFit(_) => true,
             Self::Unauthorized { .. } | Self::Credentials(_) | Self::NotFound | Self::Invalid(_) => false,
         }
     }
@@ -102,7 +122,16 @@ impl Cause {
 
 impl From<std::io::Error> for Cause {
     fn from(error: std::io::Error) -> Self {
-        Self::Store(error.to_string())
+        Refusal::in_error(&error).map_or_else(|| Self::Store(error.to_string()), |refusal| Self::NoRoom(refusal.clone()))
+    }
+}
+
+impl From<DownloadError> for Cause {
+    fn from(error: DownloadError) -> Self {
+        match error {
+            DownloadError::NoRoom(refusal) => Self::NoRoom(refusal),
+            other => Self::Download(other),
+        }
     }
 }
 

@@ -1,5 +1,8 @@
 //! Adds an image to the store, for layers from any source.
 
+use std::time::Duration;
+
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 use tokio::sync::SetOnce;
 
@@ -8,6 +11,7 @@ use crate::error::Cause;
 use crate::platform::{Machine, Platform};
 use crate::reference::Reference;
 use crate::store::{Change, Claim, Grant, Image, LayerId, Packed, Previous, Shared, Unpacked};
+use crate::unpack::Room;
 use pannier_download::digest::Digest;
 
 /// A layer in its original form, compressed or not.
@@ -15,9 +19,9 @@ pub trait Layer {
     /// Returns the layer's content. Called only if the layer is not in the store, or is private to others.
     fn open(&self, id: &LayerId, change: Option<Change>) -> impl Future<Output = Result<Packed, Cause>> + Send;
 
-    /// How unlike this layer is to the one at a position of the previous image. 0: alike, or unknown.
-    fn difference_from(&self, _position: usize) -> u32 {
-        0
+    /// The first [`BEGINNING_BYTES`](crate::store::BEGINNING_BYTES) of the layer, if it is large and would cross a link as a delta.
+    fn beginning(&self) -> impl Future<Output = Option<Bytes>> + Send {
+        std::future::ready(None)
     }
 
     /// Lets other transfers go on that wait for this one. Its data stays for another attempt.
@@ -51,9 +55,14 @@ pub async fn install<L: Layer + Sync>(
     }
     let ids = LayerId::chain(&digests);
     let claims: Vec<Claim> = ids.iter().map(|id| store.layers.claim(id)).collect();
+    store.layers.release_refused(Duration::ZERO);
     let done: Vec<SetOnce<()>> = ids.iter().map(|_| SetOnce::new()).collect();
     let chain = Chain { store, namespace, previous, digests, ids, claims, done };
-    try_join_all(layers.iter().enumerate().map(|(index, layer)| chain.add(index, layer))).await?;
+    let added = try_join_all(layers.iter().enumerate().map(|(index, layer)| chain.add(index, layer))).await;
+    if matches!(added, Err(Cause::NoRoom(_))) {
+        store.layers.keep_refused(chain.claims.clone());
+    }
+    added?;
     store.add(config, names, grant)
 }
 
@@ -76,14 +85,12 @@ impl Chain<'_> {
         let _claimed = self.claims[index].lock().await;
         let is_missing = !self.store.layers.has(id);
         if is_missing || self.namespace.is_some_and(|namespace| self.store.is_foreign(id, namespace)) {
-            let mut unpacked = self.unpack(index, layer).await?;
-            if let Err(Cause::NoRoom(bytes)) = unpacked {
-                let _turn = self.store.layers.make_room(bytes).await?;
-                unpacked = self.unpack(index, layer).await?;
-            }
-            // What has arrived stays, so that it does not cross the link again.
-            if let Err(cause @ Cause::NoRoom(_)) = unpacked {
-                return Err(cause);
+            let change = self.change(index, layer).await;
+            let mut unpacked = self.unpack(index, layer, change.clone(), Room::Unknown).await?;
+            if let Err(Cause::DoesNotFit(size)) = unpacked {
+                // After a refusal, what has arrived stays, so that it does not cross the link again.
+                let _turn = self.store.layers.make_room(size).await?;
+                unpacked = self.unpack(index, layer, change, Room::Granted).await?;
             }
             // If a lower layer fails, this future is dropped, and the data stays.
             let stored = self.store_layer(index, unpacked, is_missing).await;
@@ -95,9 +102,9 @@ impl Chain<'_> {
     }
 
     /// The outer error is that of the layer's source.
-    async fn unpack(&self, index: usize, layer: &impl Layer) -> Result<Result<Unpacked, Cause>, Cause> {
-        let packed = Box::pin(self.open(index, layer)).await?;
-        let unpacked = self.store.layers.unpack_layer(packed, self.store.spares_link()).await;
+    async fn unpack(&self, index: usize, layer: &impl Layer, change: Option<Change>, room: Room) -> Result<Result<Unpacked, Cause>, Cause> {
+        let packed = Box::pin(self.open(index, layer, change)).await?;
+        let unpacked = self.store.layers.unpack_layer(packed, self.store.spares_link(), room).await;
         // A lower layer with the same content may wait for it.
         layer.release();
         Ok(unpacked)
@@ -119,13 +126,16 @@ impl Chain<'_> {
         Ok(())
     }
 
-    async fn open(&self, index: usize, layer: &impl Layer) -> Result<Packed, Cause> {
+    async fn change(&self, index: usize, layer: &impl Layer) -> Option<Change> {
+        Box::pin(self.previous?.change(&self.digests, index, layer.beginning())).await
+    }
+
+    async fn open(&self, index: usize, layer: &impl Layer, change: Option<Change>) -> Result<Packed, Cause> {
         if let Some(previous) = self.previous
             && let Some(equal) = previous.equal_layer(self.digests[index]).await
         {
             return Ok(equal);
         }
-        let change = self.previous.and_then(|previous| previous.change(&self.digests, index, |base| layer.difference_from(base)));
         layer.open(&self.ids[index], change).await
     }
 }

@@ -36,7 +36,7 @@ pub mod unpack;
 pub use archive::{LoadedImage, names_in_archive};
 pub use blobs::{BlobStream, Blobs, Chunk, Contact, CopyState, DeltaOrder, LayerPair, LayerState, Neighbour, Peers, PushedId, digest_of};
 pub use config::{HealthCheck, ImageConfig};
-pub use error::{Cause, ImageError};
+pub use error::{Cause, ImageError, LayerSize};
 pub use pannier_download::digest::{Digest, InvalidDigest};
 pub use pull::{FallbackCallback, Progress, ProgressCallback, PullPolicy, PullRequest};
 pub use reference::{DOCKER_HUB, InvalidReference, Reference};

@@ -4,13 +4,15 @@ use std::fs::{self, File};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use crate::blobs::{Blob, DeltaOrder, DeltaWish, LayerPair, OnProgress, Sources, Supply};
 use crate::error::Cause;
 use crate::install::Layer;
 use crate::manifest::Descriptor;
 use crate::pull::{Progress, ProgressCallback, ProgressSender, PullRequest};
 use crate::registry::Repository;
-use crate::store::{Change, LayerId, Packed, Previous, Shared};
+use crate::store::{BEGINNING_BYTES, Change, LayerId, MIN_COMPARED_BYTES, Packed, Previous, Shared};
 use crate::tally::Tally;
 use pannier_download::digest::Digest;
 use pannier_files::room;
@@ -140,8 +142,13 @@ impl Layer for RemoteLayer<'_> {
         Ok(Packed::of_file(File::open(&target)?)?)
     }
 
-    fn difference_from(&self, position: usize) -> u32 {
-        self.download.previous_blobs.get(position).map_or(0, |old| old.difference_from(Blob::of(&self.blob)))
+    async fn beginning(&self) -> Option<Bytes> {
+        let download = self.download;
+        if !download.may_ask_for_deltas() || download.previous_blobs.is_empty() || self.blob.size <= MIN_COMPARED_BYTES {
+            return None;
+        }
+        let read = Box::pin(download.repository.blob_beginning(&self.blob, BEGINNING_BYTES as usize)).await;
+        read.inspect_err(|cause| tracing::debug!(cause = cause.for_log(), "cannot read the beginning of a layer")).ok().map(Bytes::from)
     }
 
     fn release(&self) {

@@ -52,6 +52,11 @@ pub(crate) fn clear(directory: &Path) {
     }
 }
 
+/// Whether a file has not changed for this long.
+pub(crate) fn is_idle(path: &Path, length: Duration) -> bool {
+    fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|time| age(time) >= length)
+}
+
 fn age(time: SystemTime) -> Duration {
     now().duration_since(time).unwrap_or_default()
 }

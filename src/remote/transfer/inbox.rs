@@ -1,7 +1,7 @@
 //! The receiver's side: asks for an offer, collects its pieces, and verifies the result.
 
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use crate::partial::{self, Partial};
 use crate::protocol::{Answer, Form, MAX_BASES, Offer, Piece, Preference, Reply, Request, Step};
 use crate::received::{Encoding, Received};
 use pannier_download::rate;
+use pannier_files::room::{self, ABANDONED_AFTER, Kind, Need, Registration};
 use pannier_util::backoff::Backoff;
 use pannier_util::blocking;
 use pannier_util::file_id::FileId;
@@ -81,6 +82,7 @@ pub struct Inbox {
     turns: Turns<FileId>,
     /// Decoding a delta needs up to 33 MiB, so one [`Received`] with a delta exists at a time.
     decoder: Arc<Semaphore>,
+    _registration: Registration,
 }
 
 /// The right to use the files of one content.
@@ -98,7 +100,26 @@ struct Files {
 
 impl Inbox {
     pub fn new(directory: PathBuf) -> Arc<Self> {
-        Arc::new(Self { directory, turns: Turns::default(), decoder: Arc::new(Semaphore::new(1)) })
+        Arc::new_cyclic(|inbox: &Weak<Self>| {
+            let listed = directory.clone();
+            let inbox = Weak::clone(inbox);
+            let shrink = move |need: &Need<'_>| {
+                if let Some(inbox) = inbox.upgrade() {
+                    inbox.shrink(need);
+                }
+                Ok(())
+            };
+            let registration = room::register_parts(Kind::UnfinishedDownloads, directory.clone(), move || abandoned_files(&listed), shrink);
+            Self { directory, turns: Turns::default(), decoder: Arc::new(Semaphore::new(1)), _registration: registration }
+        })
+    }
+
+    fn shrink(&self, need: &Need<'_>) {
+        for path in abandoned_files(&self.directory).iter().take_while(|_| !need.is_met()) {
+            if let Some(content) = partial::content_of(path) {
+                self.discard(content);
+            }
+        }
     }
 
     /// Receives content, or its rest. A broken link ends the call, and the next one continues.
@@ -267,6 +288,21 @@ async fn collect(
     drop(under_way);
     let files = blocking::run(move || files.partial.sync().map(|()| files)).await??;
     outcome.map(|()| files)
+}
+
+fn abandoned_files(directory: &Path) -> Vec<PathBuf> {
+    expiry::files(directory).filter(|path| expiry::is_idle(path, ABANDONED_AFTER)).collect()
+}
+
+/// The first `bytes` of content as the source stores it. `None` if it has no more than `min_size`.
+pub async fn beginning(wanted: &Wanted, source: &dyn Source, bytes: u32, min_size: u64) -> Result<Option<Bytes>, TransferError> {
+    let step = Step::Offer { preference: Preference::AsStored, bases: Vec::new() };
+    let Answer::Offer(offer) = ask(wanted, source, step).await? else { return Err(unexpected_reply()) };
+    if offer.bytes <= min_size.max(bytes.into()) {
+        return Ok(None);
+    }
+    let (piece, _) = fetch_piece(wanted, source, Piece { offer, offset: 0, bytes }).await?;
+    Ok(Some(piece))
 }
 
 /// Returns the uncompressed piece, and the time that it took.

@@ -21,7 +21,7 @@ mod stored;
 
 pub use self::content::{Base, Content, FileContent, Original, Storage};
 pub use self::error::{SourceError, TransferError};
-pub use self::inbox::{Inbox, Progress, Source, Wanted};
+pub use self::inbox::{Inbox, Progress, Source, Wanted, beginning};
 pub use self::outbox::{Originals, Outbox};
 pub use self::preparation::check_room_for_preparation;
 pub use self::protocol::{MAX_REPLY_BYTES, MAX_REQUEST_BYTES, Malformed, Preference, Reply, Request};

@@ -43,7 +43,7 @@ impl Partial {
         let recorded = fs::read(record_path(&path)).ok().and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes);
         let length = recorded.min(file.metadata()?.len()).min(offer.bytes);
         file.set_len(length)?;
-        room::make(directory, offer.bytes - length)?;
+        room::make(directory, offer.bytes - length).map_err(io::Error::from)?;
         Ok(Self { path, file, length, synced_length: length, synced_at: now })
     }
 
@@ -57,7 +57,7 @@ impl Partial {
 
     /// Blocks.
     pub fn append(&mut self, bytes: &[u8], now: Instant) -> Result<(), TransferError> {
-        room::make(&self.path, bytes.len() as u64)?;
+        room::make(&self.path, bytes.len() as u64).map_err(io::Error::from)?;
         self.file.write_all_at(bytes, self.length)?;
         self.length += bytes.len() as u64;
         let interval = if self.length - self.synced_length >= SYNC_BYTES { MIN_SYNC_INTERVAL } else { MAX_SYNC_INTERVAL };
@@ -92,6 +92,11 @@ pub(crate) fn remove_all(directory: &Path, content: FileId) {
 pub(crate) fn files_of(directory: &Path, content: FileId) -> impl Iterator<Item = PathBuf> + use<> {
     let prefix = content.to_string();
     expiry::files(directory).filter(move |path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(prefix.as_bytes())))
+}
+
+/// The content to which a file of the directory belongs.
+pub(crate) fn content_of(path: &Path) -> Option<FileId> {
+    FileId::parse(path.file_name()?.to_str()?.split('-').next()?)
 }
 
 /// The bytes of an offer that have not arrived.

@@ -23,9 +23,6 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 /// A larger base is not unpacked, and gives no delta.
 const MAX_BASE_BYTES: u64 = 16 << 30;
 
-/// More than a server keeps free for its log and its copies of results. Otherwise it would delete results because of a delta.
-const SPARED_BYTES: u64 = 256 << 20;
-
 /// The most preparations that have open originals, or download them.
 const MAX_OPEN: usize = 4;
 
@@ -61,7 +58,10 @@ impl Limits {
 
 /// Fails unless a preparation may write `bytes`. It deletes nothing for them.
 pub fn check_room_for_preparation(directory: &Path, bytes: u64) -> io::Result<()> {
-    room::check(directory, bytes.saturating_add(SPARED_BYTES))
+    if room::fits_cache(directory, bytes) {
+        return Ok(());
+    }
+    Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for files that only save work"))
 }
 
 /// Writes the result to `target`. The file is empty if the result is no smaller than the stored original.

@@ -50,7 +50,7 @@ impl FakeHost {
         }
         tokio::time::sleep(PULL_TIME).await;
         self.use_disk().await;
-        let mut world = self.context.world();
+        let world = self.context.world();
         let release = &world.releases[number];
         let is_migration = role_of(context) == Role::Migrate;
         if release.behaviour == Behaviour::HasNoImage || !(is_migration || world.can_have_images(self.machine, release.app)) {
@@ -63,7 +63,9 @@ impl FakeHost {
             return Err(StartError::Transient("the image cannot be downloaded".to_owned()));
         }
         if !world.app(release.app).has(Feature::ImportedImage) {
-            world.machines[self.machine].images.insert(number);
+            drop(world);
+            self.store_image().map_err(|refusal| StartError::NoRoom("the disk has no room for the image".to_owned(), refusal))?;
+            self.context.world().machines[self.machine].images.insert(number);
         }
         Ok(())
     }

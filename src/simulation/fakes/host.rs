@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use std::{fmt, fs, io};
 
@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::backups::Worker;
 use super::keeper::{self, Order};
 use super::runtime::Shim;
-use super::{btrfs, journal};
+use super::{btrfs, disk, journal};
 use crate::network::{Address, Network};
 use crate::os::NODE_DIRECTORY;
 use crate::promises::data;
@@ -23,6 +23,7 @@ use crate::scenario::Fault;
 use crate::scenario::job_file::MACHINE_MEMORY;
 use crate::tasks::{End, Task};
 use crate::world::{Context, node_id};
+use pannier_files::room::Registration;
 use pannier_model::backup_worker::WorkerRequest;
 use pannier_model::endpoint::ServiceStatus;
 use pannier_model::resources::NodeNetwork;
@@ -56,6 +57,7 @@ pub struct FakeHost {
     pub(super) shims: Mutex<BTreeMap<PathBuf, Arc<Shim>>>,
     socket: Mutex<Option<mpsc::UnboundedSender<Datagram>>>,
     orders: Mutex<Vec<Order>>,
+    stores: OnceLock<Vec<Registration>>,
 }
 
 struct Socket {
@@ -89,9 +91,11 @@ impl FakeHost {
             shims: Mutex::default(),
             socket: Mutex::default(),
             orders: Mutex::default(),
+            stores: OnceLock::new(),
         });
         let client_dir = host.node_config().client_dir();
         fs::create_dir_all(&client_dir).unwrap();
+        host.stores.get_or_init(|| disk::register(&host.own, &client_dir));
         fs::write(client_dir.join("node-id"), node_id(machine).to_string()).unwrap();
         host
     }

@@ -2,6 +2,7 @@
 
 mod backups;
 pub mod btrfs;
+pub mod disk;
 mod driver;
 pub mod git;
 pub mod host;

@@ -93,6 +93,7 @@ pub enum Breach {
     FilesDeleted,
     FilesHidden,
     Starved,
+    RoomWasted,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -118,6 +119,7 @@ impl Breach {
             TwoWriters | OlderData | StartedEmpty => "one writer",
             FilesDeleted | FilesHidden => "kept",
             Starved => "fair",
+            RoomWasted => "room",
             LossWithoutCause | LossUnstated | LossUnderstated => "bounded loss",
             SuspendedWithoutCause => "no worse",
             StartedUnprepared | TooFewInstances | TooManyInstances | UnfinishedRun | Unsettled | NotSpread => "recovers",

@@ -97,6 +97,8 @@ pub enum Fault {
     Offline,
     LongOffline,
     FullDisk,
+    /// Other programs fill the disk up to its floor. Writes succeed, but a new image needs the room of an unused one.
+    SmallDisk,
     HungDisk,
     /// The machine reaches neither the registry nor the host of the repositories.
     MissingImage,
@@ -223,6 +225,7 @@ impl Fault {
             Offline,
             LongOffline,
             FullDisk,
+            SmallDisk,
             HungDisk,
             MissingImage,
             MissingDevice,

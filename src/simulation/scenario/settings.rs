@@ -209,7 +209,9 @@ impl Step {
         match self.act {
             Act::Job(JobAct::Deploy(behaviour)) => self.app == app && behaviour != Behaviour::Good,
             Act::Job(JobAct::MistypeSecret) => self.app == app,
-            Act::Fault(fault) => matches!(fault, Offline | LongOffline | FullDisk | HungDisk | MissingImage | MissingDevice | Crashes),
+            Act::Fault(fault) => {
+                matches!(fault, Offline | LongOffline | FullDisk | SmallDisk | HungDisk | MissingImage | MissingDevice | Crashes)
+            }
             _ => false,
         }
     }

@@ -395,6 +395,16 @@ impl NodeHandle {
         stats::read(&path, self.shared.now()).map_err(|source| NodeError::Directory { path, source })
     }
 
+    /// What the node's disks hold.
+    pub async fn disks(&self) -> Arc<crate::DiskMeasurement> {
+        self.shared.disks.contents().await
+    }
+
+    /// The part of [`HostStats::disk_used`] that gives way without a loss. It is 0 while the disk has much room.
+    pub fn spare_disk_bytes(&self) -> u64 {
+        self.shared.disks.spare_bytes()
+    }
+
     /// What all tasks use of their common limit, if they have one.
     pub fn task_memory(&self) -> Option<Utilization> {
         self.shared.runtime.task_memory()

@@ -49,6 +49,7 @@ pub use output::{log_reader, logs};
 pub use pannier_volumes::btrfs::check_support as check_btrfs;
 pub use protection::{backup_worker, guest_guard, keeper, thaw_guard};
 pub use start::Node;
+pub use storage::disk_report::Measurement as DiskMeasurement;
 pub use storage::files;
 pub use storage::transfer::{DataStream, NoData, OtherNodes};
 pub use task_runner::Control;

@@ -18,6 +18,7 @@ use super::offline::offline_revert::Reverts;
 use super::offline::outage::OutageRecord;
 use super::output::logs::LogState;
 use super::output::results::{Offers, ResultArchive};
+use super::storage::disk_report::DiskReport;
 use super::storage::shared_sync::SharedSync;
 use super::storage::transfer::OtherNodes;
 use super::task_runner::prefetch::PrefetchedArtifacts;
@@ -54,6 +55,7 @@ pub struct Shared {
     /// Set once the agent's API answers, if the agent belongs to a cluster.
     pub other_nodes: OnceLock<Arc<dyn OtherNodes>>,
     pub task_api: TaskApis,
+    pub disks: DiskReport,
     pub journal: Journal,
     pub volumes: NodeVolumes,
     pub logs: LogState,

@@ -30,6 +30,7 @@ use super::output::logs::{LogState, Logs};
 use super::output::results::{Offers, PARALLEL_SYNCS, ResultArchive};
 use super::shared::Shared;
 use super::storage::alloc_dir::{self, AllocDir};
+use super::storage::disk_report::DiskReport;
 use super::storage::disk_watch;
 use super::storage::kept_disks::KeptDisks;
 use super::storage::shared_sync::SharedSync;
@@ -76,6 +77,8 @@ impl Node {
         let mut node = fingerprint::fingerprint(&config, id, &runtime.drivers());
         volumes::fingerprint(&config, &mut node).await;
         networks.update_facts(&mut node);
+        let disks = DiskReport::new(&config);
+        disks.update_facts(&mut node);
         match no_networks {
             None => drop(node.attributes.insert("network.bridge".into(), config.bridge.bridge.as_str().into())),
             Some(reason) => tracing::info!(reason, "allocations cannot have networks of their own on this node"),
@@ -108,6 +111,7 @@ impl Node {
             inputs: HashedFiles::open(config.client_dir().join("inputs")),
             other_nodes: Default::default(),
             task_api: Default::default(),
+            disks,
             journal,
             volumes: NodeVolumes::load(&config),
             logs: LogState::open(&config),

@@ -15,6 +15,7 @@ use super::cgroup::CgroupPaths;
 use super::exec::{ExecError, ExecRequest, ExecSession};
 use super::launch::{HealthPlan, LaunchPlan};
 use super::machine::backup::Machine;
+use pannier_files::room::Refusal;
 use pannier_images::Image;
 use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
 use pannier_model::event_cause::{CAUSE_DETAIL, EventCause};
@@ -279,6 +280,15 @@ pub enum StartError {
     /// The link or the source of an image is away. The next attempt continues the download.
     #[error("{0}")]
     Unreachable(String),
+    /// The disk has no room for the image.
+    #[error("{0}")]
+    NoRoom(String, Refusal),
+}
+
+impl StartError {
+    pub fn refusal(&self) -> Option<&Refusal> {
+        if let Self::NoRoom(_, refusal) = self { Some(refusal) } else { None }
+    }
 }
 
 /// The network of a task whose group names no mode.

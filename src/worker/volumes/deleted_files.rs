@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{VolumeError, failed};
 use crate::relocation::{self, Mount};
+use pannier_files::room::Need;
+use pannier_files::space;
 use pannier_model::VolumeId;
 
 /// The files stay readable as long as this exists, also after their tasks have ended.
@@ -41,8 +43,9 @@ impl DeletedFiles {
     fn copy_to(&self, directory: &Path) -> io::Result<()> {
         let size = |found: io::Result<fs::Metadata>| found.map_or(0, |found| found.len());
         let growth = self.files.iter().map(|(path, file)| size(file.metadata()).saturating_sub(size(directory.join(path).metadata())));
-        let disk = nix::sys::statvfs::statvfs(directory.parent().unwrap_or(directory))?;
-        if growth.sum::<u64>() > disk.blocks_available() * disk.fragment_size() {
+        let growth: u64 = growth.sum();
+        // These may be the only copies, so they may also take the floor.
+        if !Need::new(directory, growth).free_up() && growth > space::usage(directory.parent().unwrap_or(directory))?.available_bytes {
             return Err(io::ErrorKind::StorageFull.into());
         }
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;

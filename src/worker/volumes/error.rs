@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use pannier_util::byte_size::human_size;
+use pannier_files::room::Refusal;
 
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
@@ -56,8 +56,8 @@ pub enum VolumeError {
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("{program} has failed: {message}")]
     Program { program: &'static str, message: String },
-    #[error("the disk of {} needs {} of free space: make room on it", path.display(), human_size(*needed))]
-    NoRoom { path: PathBuf, needed: u64 },
+    #[error(transparent)]
+    NoRoom(#[from] Refusal),
     #[error("the file system in {} has become read-only after an error: see the kernel's log, and stop the volume's jobs", .0.display())]
     ReadOnlyImage(PathBuf),
     #[error("the snapshot {} is incomplete", .0.display())]

@@ -113,7 +113,9 @@ impl Interval<'_> {
                 self.add_traffic(sample, &network.device, [Metric::NetworkIn, Metric::NetworkOut]);
             }
         }
-        usage
+        // The leader alerts about a disk that fills. Unused images and caches give way by themselves.
+        let used = usage.disk.used.saturating_sub(self.node.spare_disk_bytes());
+        NodeUsage { disk: Utilization { used, ..usage.disk }, ..usage }
     }
 
     fn sample_allocation(&self, view: &AllocView, round: &mut Round) -> AllocReading {

@@ -110,7 +110,7 @@ impl State {
         let candidates = self.nodes().filter(|node| can_hold_images(node) && image.holders.iter().all(|holder| holder.node != node.id));
         candidates.filter(|node| targets.contains(node.id)).max_by_key(|node| {
             let (layers, images) = held.get(&node.id).copied().unwrap_or_default();
-            (node.eligibility == Eligibility::Eligible, !node.is_metered, layers, Reverse(images))
+            (!node.is_short_of_disk(), node.eligibility == Eligibility::Eligible, !node.is_metered, layers, Reverse(images))
         })
     }
 }

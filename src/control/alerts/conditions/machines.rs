@@ -7,6 +7,7 @@ use super::{Conditions, Observations, condition, jobs, volumes};
 use pannier_model::agent_upgrade::{AgentUpgrade, UpgradeStatus};
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
+use pannier_model::download::Download;
 use pannier_model::ingress_address::CLOSED_PORT_PREFIX;
 use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, NETWORK_PROBLEM, NodeEventKind, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES};
 use pannier_model::node_usage::NodeUsage;
@@ -49,7 +50,7 @@ pub(super) fn add_nodes(found: &mut Conditions, state: &State, observations: &Ob
         if let Some(condition) = port_blocked(state, node) {
             found.add(condition);
         }
-        if let Some(condition) = disk_filling(observations, node) {
+        if let Some(condition) = disk_filling(state, observations, node) {
             found.add(condition);
         }
     }
@@ -186,21 +187,33 @@ pub(super) fn add_server_disks(found: &mut Conditions, observations: &Observatio
     }
 }
 
-fn disk_filling(observations: &Observations, node: &Node) -> Option<Condition> {
+fn disk_filling(state: &State, observations: &Observations, node: &Node) -> Option<Condition> {
     let problem = node.attributes.get(DISK_PROBLEM);
     let filling = observations.usage.get(&node.id).and_then(FillingDisk::of);
     let is_serious = problem.is_some() || filling.as_ref().is_some_and(|filling| filling.is_serious);
-    let cause = match filling {
-        Some(filling) => filling.cause,
-        None => problem?.to_string(),
+    let cause = match (problem, filling) {
+        (Some(problem), Some(filling)) => format!("{problem}; {}", filling.cause),
+        (Some(problem), None) => problem.to_string(),
+        (None, filling) => filling?.cause,
     };
+    let jobs = if problem.is_some() { jobs_that_need_room(state, node) } else { Vec::new() };
     // The disk may be the reason why a node is silent, unless the node was taken out of service.
     let is_retired = is_silent(node) && node.eligibility == Eligibility::Ineligible;
     let title = format!("The disk of node {} is filling", node.name);
     Some(Condition {
         importance: Importance::Harmless.when(!is_serious || is_retired),
+        jobs,
         ..about_node(ConditionKind::DiskFilling, node, &title, &cause)
     })
+}
+
+/// The jobs with an instance that has yet to start on the node, or with a download that it has not completed.
+fn jobs_that_need_room(state: &State, node: &Node) -> Vec<JobKey> {
+    let pending = state.allocations_on_node(node.id).filter(|row| !row.is_terminal() && row.client_status == AllocClientStatus::Pending);
+    let downloads = state.objects::<Download>().filter(|row| row.key.node == node.id && row.is_open());
+    let waiting = pending.chain(downloads.filter_map(|download| state.allocation(download.stand_in)));
+    let subjects: BTreeSet<JobKey> = waiting.filter_map(|row| state.job(&row.job.key)).map(|job| jobs::subject_of(job)).collect();
+    subjects.into_iter().collect()
 }
 
 /// One condition covers all machines, because one command restricts them all.

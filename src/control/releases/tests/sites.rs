@@ -33,6 +33,7 @@ fn set_rollout(world: &mut World, status: DeploymentStatus) {
         modified_at: world.now,
         stage: Some(StageState::WaitingForWindow),
         downloading: Default::default(),
+        without_room: Default::default(),
         incomplete: Default::default(),
     };
     let current = &mut world.deployed.jobs[0];

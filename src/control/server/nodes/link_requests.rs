@@ -128,7 +128,9 @@ impl LocalLink {
                 };
                 Box::pin(pannier_rpc::respond(request, pannier_transfer::MAX_REQUEST_BYTES + 4096, answer)).await
             }
-            path::HAS_FILE | path::FILE_TRANSFER | path::FETCH_FILE if passed_on => Box::pin(self.0.handle_file_request(request)).await,
+            path::HAS_FILE | path::FILE_TRANSFER | path::FETCH_FILE | path::RELEASE_INPUTS if passed_on => {
+                Box::pin(self.0.handle_file_request(request)).await
+            }
             server_disks::PATH if passed_on => pannier_rpc::respond(request, 1024, |(): ()| async move { self.0.own_disk() }).await,
             path::KEYS => {
                 let keys = |(node, request): (NodeId, KeyRequest)| async move {

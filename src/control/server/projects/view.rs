@@ -83,6 +83,7 @@ fn rollout(state: &State, deployment: &Deployment) -> Rollout {
         modified_at: deployment.modify_time,
         stage: deployment.progress.map(|progress| progress.state),
         downloading,
+        without_room: state.downloads_without_room(deployment).into_iter().collect(),
         incomplete: groups_that(|group| group.unhealthy > 0 || group.placed < group.desired_total),
     }
 }

@@ -9,7 +9,7 @@ use super::packs::{FULL_PACK_BYTES, PackWriter};
 use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::stored_files::{FileError, LOG_GROWTH_BYTES};
 use crate::{Server, ServerError};
-use pannier_files::room::{self, Need};
+use pannier_files::room::Need;
 use pannier_model::kept_result::{ByteSpan, ResultPack};
 use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::{Command, State, Table};
@@ -103,8 +103,8 @@ async fn delete_oldest(server: &Server) -> Result<(), ServerError> {
         return Ok(());
     }
     // The packs are the last in the order of the disk's owner, which cannot delete them itself: that is a write of the cluster.
-    let need = Need { path: server.files.directory(), bytes: LOG_GROWTH_BYTES + SPARE_PACKS * FULL_PACK_BYTES };
-    let missing_bytes = if room::make(need.path, need.bytes).is_ok() { 0 } else { need.missing_bytes() };
+    let need = Need::new(server.files.directory(), LOG_GROWTH_BYTES + SPARE_PACKS * FULL_PACK_BYTES);
+    let missing_bytes = if need.free_up() { 0 } else { need.missing_bytes() };
     let writes = expired_packs(&state, server.config().garbage.run_retention, missing_bytes, server.deletion_time());
     if !writes.is_empty() {
         server.propose(Command::WriteObjects { writes }).await?;
@@ -113,7 +113,7 @@ async fn delete_oldest(server: &Server) -> Result<(), ServerError> {
 }
 
 pub(super) fn has_room(server: &Server) -> bool {
-    server.make_room_for_files(FULL_PACK_BYTES).is_ok()
+    Need::new(server.files.directory(), LOG_GROWTH_BYTES + FULL_PACK_BYTES).free_up()
 }
 
 /// Deletes the oldest packs while they have expired, or have not freed `missing_bytes` yet.

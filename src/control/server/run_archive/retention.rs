@@ -5,19 +5,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::garbage::GarbageConfig;
-use pannier_model::run::{RunRecord, RunSpec};
+use pannier_model::run::{RunRecord, RunSpec, RunStatus};
 use pannier_model::run_archive::{RunSegment, StoredInput};
 use pannier_model::{JobKey, Text};
 use pannier_state::State;
 use pannier_state::objects::{AnyWrite, Object as _, Write};
 use pannier_util::clock::Timestamp;
-use pannier_util::file_id::HashedFile;
+use pannier_util::file_id::{FileId, HashedFile};
 
 /// A smaller input counts with this size, so that the limit of bytes also limits the rows in memory.
 const MIN_COUNTED_BYTES: u64 = 64 << 10;
 
 /// The time that a client has to start its runs after an upload, even if the store is full.
 const MIN_INPUT_RETENTION: Duration = Duration::from_secs(3600);
+
+/// The namespace and the content of an input file.
+type InputKey = (Text, FileId);
+
+type InputUses = BTreeMap<InputKey, InputUse>;
+
+/// What a run means for its input files. A later variant is the stronger use.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum InputUse {
+    Succeeded {
+        submitted_at: Timestamp,
+    },
+    /// The run has not ended, or may be retried.
+    Needed,
+}
+
+impl InputUse {
+    fn of(status: Option<RunStatus>, submitted_at: Timestamp) -> Self {
+        if status == Some(RunStatus::Succeeded) { Self::Succeeded { submitted_at } } else { Self::Needed }
+    }
+}
 
 /// Deletes the segments that are too old, and the oldest ones above the limit of bytes.
 pub(super) fn expired_segments(state: &State, config: &GarbageConfig, now: Timestamp) -> Vec<AnyWrite> {
@@ -34,7 +55,12 @@ pub(super) fn expired_segments(state: &State, config: &GarbageConfig, now: Times
 
 /// Deletes the old input files that no run in the state names.
 pub(super) fn expired_inputs(state: &State, config: &GarbageConfig, now: Timestamp) -> Vec<AnyWrite> {
-    unused_inputs(state, config.run_retention, now).into_iter().map(deletion_of).collect()
+    let old: Vec<_> = state.objects::<StoredInput>().filter(|row| now.since(row.used_at) >= config.run_retention).collect();
+    if old.is_empty() {
+        return Vec::new();
+    }
+    let uses = input_uses(state);
+    old.into_iter().filter(|row| !uses.contains_key(&row.key())).map(|row| deletion_of(row)).collect()
 }
 
 /// Deletes the least recently used input files until `new` fits. `None` if the unused ones are not enough.
@@ -44,10 +70,8 @@ pub(crate) fn room_for_input(state: &State, config: &GarbageConfig, new: HashedF
     if total <= config.input_bytes {
         return Some(Vec::new());
     }
-    let mut unused = unused_inputs(state, MIN_INPUT_RETENTION, now);
-    unused.sort_by_key(|row| row.used_at);
     let mut writes = Vec::new();
-    for row in unused {
+    for row in replaceable_inputs(state, now) {
         writes.push(deletion_of(row));
         total -= counted(row.file);
         if total <= config.input_bytes {
@@ -57,40 +81,75 @@ pub(crate) fn room_for_input(state: &State, config: &GarbageConfig, new: HashedF
     None
 }
 
-fn deletion_of(row: &StoredInput) -> AnyWrite {
+/// The input files that may give way, the least recently used first. No run needs them, and no client is about to start one.
+pub(crate) fn replaceable_inputs(state: &State, now: Timestamp) -> Vec<&StoredInput> {
+    if state.objects::<StoredInput>().next().is_none() {
+        return Vec::new();
+    }
+    let uses = input_uses(state);
+    let mut replaceable = Vec::new();
+    for row in state.objects::<StoredInput>() {
+        match uses.get(&row.key()) {
+            Some(InputUse::Needed) => {}
+            Some(&InputUse::Succeeded { submitted_at }) if submitted_at >= row.used_at => replaceable.push((submitted_at, &**row)),
+            _ if now.since(row.used_at) >= MIN_INPUT_RETENTION => replaceable.push((row.used_at, &**row)),
+            _ => {}
+        }
+    }
+    replaceable.sort_by_key(|(used_at, _)| *used_at);
+    replaceable.into_iter().map(|(_, row)| row).collect()
+}
+
+pub(crate) fn deletion_of(row: &StoredInput) -> AnyWrite {
     Write::<StoredInput>::delete(row.key()).if_index(Some(row.modify_index)).into()
 }
 
-/// The input files that no run in the state names, and whose last use is at least `age` ago.
-fn unused_inputs(state: &State, age: Duration, now: Timestamp) -> Vec<&StoredInput> {
-    let old = state.objects::<StoredInput>().filter(|row| now.since(row.used_at) >= age);
-    let mut unused: BTreeMap<_, _> = old.map(|row| (row.key(), &**row)).collect();
-    if unused.is_empty() {
-        return Vec::new();
-    }
-    let of_jobs = state.jobs().filter_map(|job| Some((&job.key, job.run.as_deref()?)));
-    let of_records = state.unarchived_runs().map(|(_, record)| (&record.key, &record.spec));
-    for (key, spec) in of_jobs.chain(of_records) {
-        for row in inputs_of(state, key, spec) {
-            unused.remove(&row.key());
+/// The strongest use of each input file that a run in the state names.
+fn input_uses(state: &State) -> InputUses {
+    let mut uses = InputUses::new();
+    for job in state.jobs() {
+        if let Some(spec) = job.run.as_deref().filter(|spec| !spec.inputs.is_empty()) {
+            add_use(&mut uses, inputs_of(state, &job.key, spec), InputUse::of(state.run_status(job), job.submit_time));
         }
+    }
+    for (_, record) in state.unarchived_runs() {
+        add_use_of_record(&mut uses, state, record);
     }
     for (namespace, inputs) in state.inputs_of_runs_without_job() {
-        if unused.is_empty() {
-            break;
-        }
-        for row in inputs.values().filter_map(|input| state.stored_input(namespace, &input.sha256)) {
-            unused.remove(&row.key());
-        }
+        add_use(&mut uses, inputs.values().filter_map(|input| state.stored_input(namespace, &input.sha256)), InputUse::Needed);
     }
-    unused.into_values().collect()
+    uses
 }
 
-/// Notes the use of the input files of records that leave the state. A run can then be retried for as long as it has a record.
+fn add_use_of_record(uses: &mut InputUses, state: &State, record: &RunRecord) {
+    add_use(uses, inputs_of(state, &record.key, &record.spec), InputUse::of(Some(record.status), record.submitted_at));
+}
+
+fn add_use<'a>(uses: &mut InputUses, rows: impl Iterator<Item = &'a Arc<StoredInput>>, new: InputUse) {
+    for row in rows {
+        let strongest = uses.entry(row.key()).or_insert(new);
+        *strongest = new.max(*strongest);
+    }
+}
+
+/// Notes the use of the input files of records that leave the state. A run can then be retried for as long as it has a record. A file
+/// that could give way before still can.
 pub(super) fn renewed_inputs(state: &State, records: &[Arc<RunRecord>], now: Timestamp) -> Vec<AnyWrite> {
-    let named = records.iter().flat_map(|record| inputs_of(state, &record.key, &record.spec));
-    let rows: BTreeMap<_, _> = named.map(|row| (row.key(), row)).collect();
-    rows.into_values().map(|row| Write::put(StoredInput { used_at: now, ..StoredInput::clone(row) }).into()).collect()
+    let mut uses = InputUses::new();
+    for record in records {
+        add_use_of_record(&mut uses, state, record);
+    }
+    let renew = |(key, strongest): (&InputKey, &InputUse)| {
+        let row = state.object::<StoredInput>(key)?;
+        let unprotected = now - MIN_INPUT_RETENTION;
+        let used_at = match *strongest {
+            InputUse::Needed => now,
+            InputUse::Succeeded { submitted_at } if submitted_at >= row.used_at => unprotected,
+            InputUse::Succeeded { .. } => row.used_at.max(unprotected),
+        };
+        Some(Write::put(StoredInput { used_at, ..StoredInput::clone(row) }).into())
+    };
+    uses.iter().filter_map(renew).collect()
 }
 
 /// Ends the protection that the input files of deleted runs have after a use. They still stay until an upload needs their room.
@@ -109,7 +168,6 @@ mod tests {
     use super::*;
     use pannier_model::{Job, JobType, fixtures};
     use pannier_state::Command;
-    use pannier_util::file_id::FileId;
 
     fn file(byte: u8) -> HashedFile {
         HashedFile { id: FileId([byte; 32]), bytes: 10 }

@@ -35,6 +35,8 @@ impl Server {
         }
         let partial = self.receive_input(content).await?;
         self.room_for_input(&namespace, partial.content())?;
+        // Keeps the removal of an earlier upload of this content from taking the new file.
+        let _file_turn = self.files.download_turn(partial.content().id).await;
         let file = self.replicate_file(partial).await?;
 
         // Other uploads may have taken the room in the meantime.

@@ -5,6 +5,7 @@
 
 mod inputs;
 mod transfer;
+mod unused_inputs;
 pub(crate) mod upkeep;
 
 use std::collections::BTreeSet;
@@ -17,10 +18,11 @@ use futures_util::stream::FuturesUnordered;
 use hyper::{Request, Response};
 
 use crate::{Server, ServerError};
-use pannier_files::room;
+use pannier_files::room::{self, Refusal};
 use pannier_rpc::node_link::path;
 use pannier_rpc::{Body, Channel, Inbound, RpcError};
 use pannier_transfer::{MAX_REQUEST_BYTES, TransferError};
+use pannier_util::byte_size::human_size;
 use pannier_util::file_id::{FileId, HashedFile};
 use pannier_util::hashed_files::PartialFile;
 
@@ -40,6 +42,8 @@ const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 pub(crate) enum FileError {
     #[error("{0}")]
     Disk(#[from] io::Error),
+    #[error("{0}; that size includes {growth} for the growth of the server's log", growth = human_size(LOG_GROWTH_BYTES))]
+    NoRoom(#[from] Refusal),
     #[error("{0}")]
     Call(#[from] RpcError),
     #[error("{0}")]
@@ -92,11 +96,12 @@ impl Server {
                 };
                 pannier_rpc::respond(request, 1024, fetch).await
             }
+            path::RELEASE_INPUTS => pannier_rpc::respond(request, 1024, |bytes: u64| self.release_inputs(bytes)).await,
             other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),
         }
     }
 
-    pub(crate) fn make_room_for_files(&self, bytes: u64) -> io::Result<()> {
+    pub(crate) fn make_room_for_files(&self, bytes: u64) -> Result<(), Refusal> {
         room::make(self.files.directory(), bytes.saturating_add(LOG_GROWTH_BYTES))
     }
 

@@ -8,6 +8,7 @@ use super::FileError;
 use crate::Server;
 use crate::controller::changed;
 use pannier_model::kept_result::ResultPack;
+use pannier_model::run_archive::StoredInput;
 use pannier_raft::Consistency;
 use pannier_state::Table;
 use pannier_util::backoff::Backoff;
@@ -21,21 +22,29 @@ const GRACE: Duration = Duration::from_secs(3600);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The files that had a row in the last round.
+#[derive(Default)]
+struct Known {
+    packs: BTreeSet<FileId>,
+    inputs: BTreeSet<FileId>,
+}
+
 pub(crate) async fn run(server: Arc<Server>) {
+    let _store = super::unused_inputs::register(&server);
     let mut segments = server.store().watch_table(Table::RunSegments);
     let mut inputs = server.store().watch_table(Table::StoredInputs);
     let mut packs = server.store().watch_table(Table::ResultPacks);
     let mut replacements = server.store().watch_replacements();
-    let mut known_packs = BTreeSet::new();
+    let mut known = Known::default();
     let mut backoff = Backoff::new(MIN_INTERVAL, MAX_INTERVAL);
     let mut has_warned = false;
     loop {
-        // A restore can be undone by another one, so the packs that it has dropped get their grace.
+        // A restore can be undone by another one, so the files that it has dropped get their grace.
         if replacements.has_changed().unwrap_or(false) {
             replacements.mark_unchanged();
-            known_packs.clear();
+            known = Known::default();
         }
-        let pause = match Box::pin(round(&server, &mut known_packs)).await {
+        let pause = match Box::pin(round(&server, &mut known)).await {
             Ok(has_files) => {
                 backoff.reset();
                 has_warned = false;
@@ -62,8 +71,11 @@ pub(crate) async fn run(server: Arc<Server>) {
 }
 
 /// Returns whether there are any files. A file that cannot be fetched does not hold up the others.
-async fn round(server: &Server, known_packs: &mut BTreeSet<FileId>) -> Result<bool, FileError> {
-    remove_deleted_packs(server, known_packs).await?;
+async fn round(server: &Server, known: &mut Known) -> Result<bool, FileError> {
+    remove_deleted_packs(server, &mut known.packs).await?;
+    let inputs = server.store().load().objects::<StoredInput>().map(|row| row.file.id).collect();
+    let before = std::mem::replace(&mut known.inputs, inputs);
+    server.remove_input_files(&before - &known.inputs).await?;
     let incoming = Arc::clone(&server.incoming_files);
     blocking::run(move || incoming.sweep()).await?;
     let present = server.files.list().await?;

@@ -16,6 +16,9 @@ pub enum NodeError {
     /// The request is not possible, for example reading a directory, sending an unknown signal, or restarting a task that does not run.
     #[error("{0}")]
     Invalid(String),
+    /// The disk has refused a write.
+    #[error("{0}")]
+    NoRoom(String),
     #[error("{0}")]
     Internal(String),
 }

@@ -21,7 +21,7 @@ use pannier_util::metrics::MetricKey;
 use pannier_wire::types::allocation::AllocationControlRequest;
 use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::node::NodeMetaResponse;
-use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
+use pannier_wire::types::stats::{AllocResourceUsage, HostStats, NodeDisk};
 
 /// The bytes of a file. It ends after an error.
 pub type ByteStream = BoxStream<'static, Result<Bytes, NodeError>>;
@@ -104,6 +104,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     fn all_logs(&self) -> Option<Arc<dyn super::NodeLogs>> {
         None
+    }
+
+    /// What its disks hold.
+    fn disks(&self) -> BoxFuture<'_, Vec<NodeDisk>> {
+        Box::pin(std::future::ready(Vec::new()))
     }
 
     /// Usage of the whole node.

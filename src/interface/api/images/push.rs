@@ -25,7 +25,13 @@ const MAX_TEXT: usize = 400;
 
 pub async fn target(call: Call) -> HandlerResult {
     let state = call.api.server.store().load();
-    let image = checked(&call, &state, &call.json::<ImagePushRequest>()?)?;
+    let request: ImagePushRequest = call.json()?;
+    let mut image = checked(&call, &state, &request)?;
+    // No holder of an image is chosen for it again.
+    for id in &request.refused_node_ids {
+        let node = id.parse().map_err(|_| ApiError::bad_request("RefusedNodeIDs must be the ids of nodes"))?;
+        image.holders.push(Holder { node, status: CopyStatus::Removing });
+    }
     let receiver = call
         .api
         .server

@@ -53,6 +53,10 @@ pub async fn node_stats(call: Call) -> HandlerResult {
     call.plain(&asked_node(&call)?.host_stats().await?)
 }
 
+pub async fn disks(call: Call) -> HandlerResult {
+    call.plain(&asked_node(&call)?.disks().await)
+}
+
 /// The part of this node. A server sends this request.
 pub async fn history(call: Call) -> HandlerResult {
     let node = asked_node(&call)?;

@@ -19,6 +19,7 @@ routes! {
     Put "/v1/client/images/import" NodeWrite Node [node_id] (ImageImportRequest) -> Vec<NodeImage> = node_requests::images::import => "Import images from an archive on the node";
     Put "/v1/client/images/prune" NodeWrite Node [node_id] -> ImagePruneResponse = node_requests::images::prune => "Remove the images that no task uses";
     Get "/v1/client/stats" NodeRead Node [node_id] -> HostStats = node_requests::node_stats => "Usage of a node";
+    Get "/v1/client/disks" NodeRead Node [node_id] -> Vec<NodeDisk> = node_requests::disks => "What the disks of a node hold, by kind";
     Get "/v1/client/allocation/{id}/stats" ReadJob(Allocation) Node [task] -> AllocResourceUsage = node_requests::allocation_stats => "Usage of an allocation";
     Get "/v1/client/allocation/{id}/checks" ReadJob(Allocation) Node -> std::collections::BTreeMap<String, CheckResult> = node_requests::checks => "Read the results of an allocation's health checks";
     Get "/v1/client/allocation/{id}/refused-ports" AllocLifecycle(Allocation) Node -> Vec<u16> = node_requests::refused_ports => "List the ports of an allocation's routes that refuse TCP connections";

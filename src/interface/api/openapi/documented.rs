@@ -50,7 +50,7 @@ pub use pannier_wire::types::site::SiteStatus;
 pub use pannier_wire::types::site_replacement::{ReplacementRequest, ReplacementStatus, SiteNodeRequest};
 pub use pannier_wire::types::source::{Source, SourceRequest};
 pub use pannier_wire::types::standby::FailoverRequest;
-pub use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
+pub use pannier_wire::types::stats::{AllocResourceUsage, HostStats, NodeDisk};
 pub use pannier_wire::types::variable::*;
 pub use pannier_wire::types::volume::{HostVolume, HostVolumeClaim, HostVolumeMessage};
 pub use pannier_wire::types::volume_copy::{AdoptRequest, AdoptResponse, VolumeCopy};

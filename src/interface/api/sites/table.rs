@@ -7,6 +7,7 @@ use super::releases::Releases;
 use super::{backups, health, site_of_volume, volumes};
 use crate::VisibleState;
 use pannier_auth::{Capability, Resource};
+use pannier_model::node::DISK_PROBLEM;
 use pannier_model::site::{self, Site};
 use pannier_model::volume::Volume;
 use pannier_model::{Allocation, Job, JobKey, JobRef, Node, NodeId, NodeStatus};
@@ -313,7 +314,11 @@ fn missing_services(own: &Job, job: &Job, rows: &[&Allocation]) -> Vec<SiteProbl
 fn problem_of_box(site: &str, node: &Node, state: BoxState, is_connected: bool) -> Option<SiteProblem> {
     let health = if is_connected { SiteHealth::Warning } else { SiteHealth::Unknown };
     let (message, command) = match state {
-        BoxState::Ready | BoxState::Retired => return None,
+        BoxState::Retired => return None,
+        BoxState::Ready => {
+            let problem = node.attributes.get(DISK_PROBLEM)?;
+            (format!("on the box {}, {problem}", node.name), format!("pannier node status {}", node.id.short()))
+        }
         BoxState::Offline => (format!("the box {} is offline", node.name), format!("pannier node status {}", node.id.short())),
         BoxState::Revoked => (format!("the box {} is revoked", node.name), format!("pannier site replace {}", quoted(site))),
         BoxState::WaitingForData => {

@@ -68,7 +68,24 @@ pub async fn push_built(client: &Client, variants: &[ExportedImage], names: &[St
 
 /// `common` has the fields that are the same for all variants.
 async fn push_as(client: &Client, variants: &[ExportedImage], common: &ImagePushRequest) -> anyhow::Result<Pushed> {
-    let (image, request, node) = select(client, variants, common).await?;
+    let mut target = select(client, variants, common).await?;
+    loop {
+        let (image, request, node) = &target;
+        let refusal = match Box::pin(push_to(client, image, request, node)).await {
+            Err(error) if matches!(error.downcast_ref(), Some(ClientError::Status { code: 507, .. })) => error,
+            pushed => return pushed,
+        };
+        let mut next = request.clone();
+        next.refused_node_ids.push(node.node_id.clone());
+        let other = select(client, std::slice::from_ref(*image), &next).await;
+        // Servers of an earlier release name the same node again.
+        let Some(other) = other.ok().filter(|(_, _, other)| !next.refused_node_ids.contains(&other.node_id)) else { return Err(refusal) };
+        note(&format!("Node {} has no room for the image, so it goes to {}.", node.node_name, other.2.node_name));
+        target = other;
+    }
+}
+
+async fn push_to(client: &Client, image: &ExportedImage, request: &ImagePushRequest, node: &ImageCopy) -> anyhow::Result<Pushed> {
     let parts = || image.layers.iter().chain([&image.config]);
     let mut missing = client.missing_image_parts(&node.node_id, parts().map(|part| part.digest.to_string()).collect()).await?;
     // An image can have a layer several times.
@@ -88,9 +105,9 @@ async fn push_as(client: &Client, variants: &[ExportedImage], common: &ImagePush
         progress.done += part.size();
     }
     drop(progress);
-    record(client, &request).await?;
+    record(client, request).await?;
     let sent_layers = wanted.iter().filter(|part| part.digest != image.config.digest).count();
-    Ok(Pushed { image: await_copies(client, &request).await?, layers: image.layers.len(), sent_layers, sent_bytes })
+    Ok(Pushed { image: await_copies(client, request).await?, layers: image.layers.len(), sent_layers, sent_bytes })
 }
 
 async fn select<'a>(

@@ -176,9 +176,13 @@ fn lost_link(node: &NodeListStub, style: Style) -> String {
 fn node_problems(nodes: &[NodeListStub], conditions: &[Condition], style: Style) -> String {
     let is_unreachable = |node: &NodeListStub| node.suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
     let is_planned = |node: &NodeListStub| is_unreachable(node) && planned_absences(conditions).any(|row| row.node_id == node.id);
-    let troubled = nodes.iter().filter(|node| {
-        node.suspect || !matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing) || !node.status_description.is_empty()
-    });
+    // The condition of a filling disk repeats the node's own words.
+    let has_own_problem = |node: &NodeListStub| {
+        let is_repeated = |row: &Condition| row.node_id == node.id && !row.minor && row.cause.starts_with(&*node.status_description);
+        !node.status_description.is_empty() && !conditions.iter().any(is_repeated)
+    };
+    let is_up = |node: &NodeListStub| !node.suspect && matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing);
+    let troubled = nodes.iter().filter(|node| !is_up(node) || has_own_problem(node));
     let lines = troubled.filter(|node| !is_planned(node)).take(MAX_LISTED).map(|node| {
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
         let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };

@@ -1,6 +1,7 @@
 //! `node ...`: the machines of the cluster.
 
-pub mod drain;
+pub mod disks;
+mod drain;
 mod drain_progress;
 mod drain_volumes;
 pub mod eligibility;

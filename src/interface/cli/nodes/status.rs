@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{list, usage};
+use super::{disks, list, usage};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::local_view::Scope;
@@ -17,7 +17,7 @@ use pannier_wire::types::allocation::Allocation;
 use pannier_wire::types::node::Node;
 use pannier_wire::types::status::{ClientStatus, NodeStatus};
 
-/// List nodes, or show one with its resources and allocations
+/// List nodes, or show one with its resources, allocations and disks
 #[derive(Args, Default)]
 #[command(after_help = "\
 Examples:
@@ -55,7 +55,7 @@ pub struct StatusArgs {
     /// Show the measured usage of CPU, memory and disk, beside what is allocated
     #[arg(long)]
     pub stats: bool,
-    /// Do not show drivers, events and allocations
+    /// Do not show drivers, events, allocations and disks
     #[arg(long)]
     pub short: bool,
     /// Show ids in full, and attributes
@@ -111,6 +111,9 @@ impl StatusArgs {
                     &crate::volumes::status::table(&volumes, self.verbose).render(session.style),
                 ));
             }
+        }
+        if !self.short && node.status == NodeStatus::Ready && !node.suspect {
+            text.push_str(&disks::sections(&session.client, &node.id, session.style).await);
         }
         if self.stats {
             let host = session.client.host_stats(&node.id).await?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::null_as_default;
+use pannier_util::byte_size::human_size;
 
 /// `GET /v1/client/stats`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +27,41 @@ pub struct HostStats {
     pub cpu_ticks_consumed: f64,
     /// Unix time in nanoseconds.
     pub timestamp: i64,
+}
+
+/// An entry of `GET /v1/client/disks`: a file system that has files of a node. The sizes are in bytes.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeDisk {
+    pub mountpoint: String,
+    pub size: u64,
+    pub available: u64,
+    /// This much of `Available` is left to the tasks.
+    pub floor: u64,
+    /// The largest first.
+    pub contents: Vec<DiskContent>,
+    /// RFC 3339. A disk with many files is measured less often.
+    pub measured_at: String,
+}
+
+/// One kind of files on a disk.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DiskContent {
+    /// `caches`, `unused images`, `unused inputs`, `unfinished downloads`, `ended allocations`, `archived logs`, `results`,
+    /// `needed images`, `allocations`, `volumes`, `cluster state`, `agent files` or `other files`.
+    pub kind: String,
+    pub bytes: u64,
+    pub deleted_for_room: bool,
+}
+
+impl NodeDisk {
+    pub fn free_space(&self) -> String {
+        let floor = human_size(self.floor);
+        format!("{} of {} free; downloads leave {floor} to the tasks", human_size(self.available), human_size(self.size))
+    }
 }
 
 /// Memory of a host, in bytes.

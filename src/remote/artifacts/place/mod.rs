@@ -3,7 +3,7 @@
 //! Archives are untrusted, and other tasks of the allocation may create links at the destination. So a separate process changes its root to
 //! the allocation's directory before it looks for the destination, and to the destination before it reads the first byte.
 //!
-//! The standard input is the content. The standard output is an error message, if there is one.
+//! The standard input is the content. The standard output is an error message, or the [`Size`] if that was asked for.
 
 mod tree;
 mod zip;
@@ -52,6 +52,24 @@ pub struct Placement {
     pub owner: Option<(u32, u32)>,
     pub max_bytes: u64,
     pub max_entries: u64,
+    /// Nothing is written.
+    pub only_measures: bool,
+}
+
+/// What the content takes when it is unpacked.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Size {
+    pub bytes: u64,
+    pub entries: u64,
+}
+
+impl Size {
+    /// An estimate that is rather too high: each entry also counts with one block.
+    fn add(&mut self, bytes: u64) {
+        const BLOCK: u64 = 4096;
+        self.bytes = self.bytes.saturating_add(bytes).saturating_add(BLOCK);
+        self.entries += 1;
+    }
 }
 
 impl Placement {
@@ -82,6 +100,10 @@ fn run(placement: &Placement) -> io::Result<()> {
     limit(placement.max_bytes)?;
     own_user_namespace();
     change_root(&placement.root)?;
+    if placement.only_measures {
+        let size = measure(input, placement).map_err(truncated)?;
+        return io::stdout().write_all(&serde_json::to_vec(&size)?);
+    }
     let destination = Path::new("/").join(&placement.destination);
     let (directory, name) = match (placement.one_file, destination.parent(), destination.file_name()) {
         (true, Some(parent), Some(name)) => (parent, Some(name.to_owned())),
@@ -102,6 +124,27 @@ fn run(placement: &Placement) -> io::Result<()> {
         Content::Zip => zip::unpack(input, &mut tree, placement)?,
     }
     tree.finish()
+}
+
+fn measure(input: File, placement: &Placement) -> io::Result<Size> {
+    let mut tree = Tree::new(None, &placement.directory, None);
+    let mut size = Size::default();
+    match placement.content {
+        Content::Zip => size = zip::measure(input, &mut tree, placement)?,
+        Content::File | Content::Compressed => {
+            size.add(io::copy(&mut Limited::new(decompress(input)?, placement.max_bytes), &mut io::sink())?)
+        }
+        Content::Tar | Content::Tree => {
+            let mut reader = Reader::new(Limited::new(decompress(input)?, placement.max_bytes));
+            while let Some(entry) = reader.next_entry()? {
+                if tree.select(&entry.path, entry.kind == Kind::Directory)?.is_some() {
+                    size.add(entry.data_bytes());
+                    check_count(size.entries, placement)?;
+                }
+            }
+        }
+    }
+    Ok(size)
 }
 
 fn untar(input: File, tree: &mut Tree, placement: &Placement) -> io::Result<()> {

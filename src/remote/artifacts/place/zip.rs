@@ -8,10 +8,28 @@ use zip::result::ZipError;
 use zip::{System, ZipArchive};
 
 use super::tree::Tree;
-use super::{Limited, Placement, about, check_count, too_large};
+use super::{Limited, Placement, Size, about, check_count, too_large};
 use pannier_images::unpack::tar::invalid;
 
 const MAX_LINK: u64 = 4096;
+
+/// Takes the sizes that the archive states.
+pub fn measure(input: File, tree: &mut Tree, placement: &Placement) -> io::Result<Size> {
+    let mut archive = ZipArchive::new(input).map_err(damaged)?;
+    check_count(archive.len() as u64, placement)?;
+    let mut size = Size::default();
+    for index in 0..archive.len() {
+        let entry = archive.by_index(index).map_err(damaged)?;
+        if entry.size() > placement.max_bytes {
+            return Err(too_large(placement.max_bytes));
+        }
+        let name = entry.name().map_err(damaged)?.replace('\\', "/");
+        if tree.select(Path::new(&name), entry.is_dir())?.is_some() {
+            size.add(entry.size());
+        }
+    }
+    Ok(size)
+}
 
 pub fn unpack(input: File, tree: &mut Tree, placement: &Placement) -> io::Result<()> {
     let mut archive = ZipArchive::new(input).map_err(damaged)?;

@@ -11,7 +11,7 @@ use pannier_util::errors::OrLog as _;
 
 /// Lets the owner of the disk delete the cached layers below `root`.
 pub(super) fn register(root: PathBuf) -> Registration {
-    room::register(Kind::Caches, root.clone(), move |need| {
+    room::register(Kind::Caches, root.join(CACHE), move |need| {
         cached_layers(&root).into_iter().take_while(|_| !need.is_met()).try_for_each(|(_, _, path)| fs::remove_file(path))
     })
 }

@@ -40,7 +40,7 @@ pub use self::site::{LayerState, Neighbour};
 use crate::error::Cause;
 use crate::store::now;
 use pannier_download::digest::Digest;
-use pannier_files::room::Registration;
+use pannier_files::room::{self, ABANDONED_AFTER, Kind, Registration};
 use pannier_transfer::{FileContent, Inbox, Original, Outbox, Storage};
 use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
@@ -83,7 +83,7 @@ pub struct Blobs {
     turns: Mutex<BTreeMap<(String, Digest), LayerState>>,
     sweeping: Once,
     tasks: TaskSet,
-    _cache_registration: Registration,
+    _registrations: [Registration; 2],
 }
 
 impl Blobs {
@@ -94,7 +94,7 @@ impl Blobs {
         Arc::new(Self {
             inbox: Inbox::new(root.join(INBOX)),
             outbox: Outbox::new(root.join(OUTBOX)),
-            _cache_registration: cache::register(root.clone()),
+            _registrations: [cache::register(root.clone()), register_abandoned_pushes(root.clone())],
             root,
             cache_limit,
             peers: OnceLock::new(),
@@ -174,6 +174,24 @@ impl Blobs {
     fn directory(&self, kind: &str, namespace: &str) -> PathBuf {
         self.root.join(kind).join(hashed(namespace))
     }
+}
+
+/// Lets the owner of the disk delete the parts of interrupted pushes.
+fn register_abandoned_pushes(root: PathBuf) -> Registration {
+    let listed = root.clone();
+    room::register_parts(
+        Kind::UnfinishedDownloads,
+        root.clone(),
+        move || abandoned_parts(&listed),
+        move |need| abandoned_parts(&root).into_iter().take_while(|_| !need.is_met()).try_for_each(fs::remove_file),
+    )
+}
+
+/// A slow push needs its first parts until its last one has arrived, so none is abandoned while any upload makes progress.
+fn abandoned_parts(root: &Path) -> Vec<PathBuf> {
+    let parts: Vec<PathBuf> = entries(&root.join(INCOMING)).flat_map(|namespace| entries(&namespace)).collect();
+    let uploads: Vec<PathBuf> = entries(&root.join(UNFINISHED)).collect();
+    if parts.iter().chain(&uploads).all(|path| is_older(path, ABANDONED_AFTER)) { parts } else { Vec::new() }
 }
 
 pub(crate) fn file_id(digest: Digest) -> FileId {

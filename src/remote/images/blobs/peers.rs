@@ -22,6 +22,7 @@ use super::sender::{Kind, OnProgress, Part, Sender};
 use super::site::{Found, Neighbour, Site, Turn};
 use crate::error::Cause;
 use crate::pull::Progress;
+use crate::store::{BEGINNING_BYTES, MIN_COMPARED_BYTES};
 use pannier_download::digest::Digest;
 use pannier_transfer::{Base, Received, Reply, Request, SourceError, Storage, TransferError};
 use pannier_util::blocking;
@@ -140,19 +141,33 @@ impl<'a> Sources<'a> {
         }
     }
 
+    /// The beginning of a large part of a pushed image, if the first holder sends it.
+    pub(super) async fn beginning_of_part(&self, digest: Digest) -> Option<Bytes> {
+        let peers = &**self.blobs.peers.get()?;
+        let node = self.nodes(peers, Kind::Pushed).await.ok()?.first()?;
+        let sender = Sender::Holder { peers, node, repository: &self.repository };
+        let wanted = sender.wanted(&Part { digest, kind: Kind::Pushed, base: None });
+        let read = pannier_transfer::beginning(&wanted, &sender, BEGINNING_BYTES, MIN_COMPARED_BYTES).await;
+        read.inspect_err(|error| tracing::debug!(node, %error, "cannot read the beginning of a layer")).ok()?
+    }
+
+    async fn nodes(&self, peers: &dyn Peers, kind: Kind) -> Result<&[String], Cause> {
+        let ask = || async {
+            let answer = timeout(kind.patience(), peers.typed_sources(&self.repository)).await;
+            answer.unwrap_or_else(|_| Err(SourceError::Unreachable("the servers do not answer".to_owned())))
+        };
+        self.nodes.get_or_init(ask).await.as_deref().map_err(|error| match error.clone() {
+            SourceError::Unreachable(reason) => Cause::Unreachable(reason),
+            SourceError::Refused(reason) => Cause::Unavailable(reason),
+        })
+    }
+
     /// Returns the verified part of the first node that has it, through the servers. Each node continues what the last one has sent.
     async fn fetch(&self, part: &Part, progress: OnProgress<'_>) -> Result<Received, Cause> {
         let lost = || Cause::Unavailable("no node that holds it is available; push it again if they are lost".to_owned());
         let peers = &**self.blobs.peers.get().ok_or_else(lost)?;
         let repository = self.repository.as_str();
-        let ask = || async {
-            let answer = timeout(part.kind.patience(), peers.typed_sources(repository)).await;
-            answer.unwrap_or_else(|_| Err(SourceError::Unreachable("the servers do not answer".to_owned())))
-        };
-        let nodes = self.nodes.get_or_init(ask).await.as_ref().map_err(|error| match error.clone() {
-            SourceError::Unreachable(reason) => Cause::Unreachable(reason),
-            SourceError::Refused(reason) => Cause::Unavailable(reason),
-        })?;
+        let nodes = self.nodes(peers, part.kind).await?;
         for node in nodes {
             if lock(&self.failed).iter().any(|(failed, _)| failed == node) {
                 continue;

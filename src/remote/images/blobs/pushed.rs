@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::peers::in_gzip;
@@ -264,6 +265,14 @@ impl Layer for PushedLayer<'_> {
         let packed = Packed::of_received(&received)?;
         *lock(&self.received) = Some(received);
         Ok(packed)
+    }
+
+    async fn beginning(&self) -> Option<Bytes> {
+        let PushedPull { blobs, image, sources, .. } = self.pull;
+        if blobs.find(&image.namespace, self.digest).is_some() {
+            return None;
+        }
+        Box::pin(sources.beginning_of_part(self.digest)).await
     }
 
     fn release(&self) {

@@ -22,10 +22,10 @@ use crate::pull::Progress;
 use crate::reference::Reference;
 use crate::registry::{Clients, Credentials, Endpoint, RegistryConfig, Repository};
 use crate::store::{Change, max_unpacked_size};
-use crate::unpack::compression::{GZIP, Measured, ZSTD};
+use crate::unpack::compression::{Measured, storage_of};
 use pannier_download::digest::Digest;
 use pannier_download::is_loopback;
-use pannier_transfer::{Original, Originals, Received, Reply, Request, Storage, TransferError, check_room_for_preparation};
+use pannier_transfer::{Original, Originals, Received, Reply, Request, TransferError, check_room_for_preparation};
 use pannier_util::blocking;
 use pannier_util::file_id::FileId;
 use pannier_util::sync::lock;
@@ -62,11 +62,6 @@ pub(crate) struct Blob {
 impl Blob {
     pub(crate) fn of(layer: &Descriptor) -> Self {
         Self { digest: layer.digest, size: layer.size }
-    }
-
-    /// How often the smaller blob can double and still be no larger than the other. A rebuilt layer has about its earlier size.
-    pub(crate) fn difference_from(self, other: Self) -> u32 {
-        (self.size.max(other.size) / self.size.min(other.size).max(1)).checked_ilog2().unwrap_or(0)
     }
 }
 
@@ -210,14 +205,7 @@ impl RegistryLayers {
 fn verified(file: File, expected: Digest) -> io::Result<Original> {
     let mut start = [0; 4];
     file.read_exact_at(&mut start, 0)?;
-    let storage = if start.starts_with(GZIP) {
-        Storage::Gzip
-    } else if start.starts_with(ZSTD) {
-        Storage::Zstd
-    } else {
-        Storage::Plain
-    };
-    let layer = original(file, storage)?;
+    let layer = original(file, storage_of(&start))?;
     let received = Measured::new(layer.reader()?, max_unpacked_size(layer.content.size())).finish()?;
     if received == expected { Ok(layer) } else { Err(io::Error::other(format!("the layer {expected} has the digest {received}"))) }
 }

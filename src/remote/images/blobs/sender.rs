@@ -75,7 +75,7 @@ impl Source for Sender<'_> {
 
 impl Sender<'_> {
     /// Deltas and the limit on the rate are for the link to the servers.
-    fn wanted(&self, part: &Part) -> Wanted {
+    pub(super) fn wanted(&self, part: &Part) -> Wanted {
         let whole = Wanted { patience: PATIENCE, ..Wanted::new(file_id(part.digest)) };
         let preference = match self {
             Self::Neighbour(_) | Self::File(_) => return whole,

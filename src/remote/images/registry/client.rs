@@ -100,6 +100,11 @@ impl Repository {
         Ok(())
     }
 
+    /// The first bytes of a blob. They cannot be verified.
+    pub async fn blob_beginning(&self, blob: &Descriptor, length: usize) -> Result<Vec<u8>, Cause> {
+        pannier_download::beginning(&self.blob_resource(blob), length).await.map_err(|error| self.explain(error))
+    }
+
     /// Downloads a small blob to memory.
     pub async fn small_blob(&self, blob: &Descriptor, max_size: usize) -> Result<Vec<u8>, Cause> {
         let resource = self.blob_resource(blob);

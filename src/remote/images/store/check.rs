@@ -4,7 +4,7 @@ use std::fs::File;
 
 use super::{Scratch, Shared};
 use crate::error::Cause;
-use crate::unpack;
+use crate::unpack::{self, Room};
 
 /// Tries all operations that unpacking a layer needs. Reports all that fail.
 pub async fn check(shared: &Shared) -> Result<(), String> {
@@ -12,7 +12,7 @@ pub async fn check(shared: &Shared) -> Result<(), String> {
     let mut missing = unpack::missing_permissions(scratch.path());
     let empty = scratch.path().join("empty");
     let empty = File::create(&empty).and_then(|_| File::open(&empty)).map_err(|error| error.to_string())?;
-    match shared.layers.unpack(empty, 0).await {
+    match shared.layers.unpack(empty, 0, Room::Unknown).await {
         Ok(_) => {}
         Err(Cause::Store(reason)) => missing.push(reason),
         Err(error) => missing.push(error.to_string()),

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use pannier_util::clock::Timestamp;
 
-use super::{ImageStore, Scratch, Shared};
+use super::index::Record;
+use super::{ImageStore, LAYERS, LayerId, Scratch, Shared};
 use crate::error::ImageError;
 use crate::reference::Reference;
 use pannier_download::digest::Digest;
-use pannier_files::room::Need;
+use pannier_files::room::{ABANDONED_AFTER, Need};
 
 /// How long partial downloads are kept after their last change.
 const KEEP_DOWNLOADS: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -40,7 +42,7 @@ impl ImageStore {
         removed.await.map_err(|fault| error(fault.to_string()))?.map_err(|fault| error(fault.to_string()))
     }
 
-    /// Removes unused images of any age until `need` is met, beginning with the least recently used, and then abandoned downloads. Blocks.
+    /// Removes unused images of any age until `need` is met, beginning with the least recently used. Blocks.
     pub fn make_room(&self, in_use: &BTreeSet<Digest>, need: &Need<'_>) -> io::Result<Removed> {
         let shared = &*self.shared;
         let now = now();
@@ -65,8 +67,34 @@ impl ImageStore {
                 removed.layers += remove_layers(shared)?;
             }
         }
-        remove_downloads(shared, if is_for_image { Duration::ZERO } else { RESTART_TIME }, || need.is_met())?;
         Ok(removed)
+    }
+
+    /// The directories of the layers that only unused images have.
+    pub fn unused_layers(&self, in_use: &BTreeSet<Digest>) -> Vec<PathBuf> {
+        let index = self.shared.index();
+        let used = index.images().filter(|record| is_used(record, in_use));
+        let needed: BTreeSet<&LayerId> = used.flat_map(|record| &record.layers).collect();
+        index.layers().iter().filter(|layer| !needed.contains(layer)).map(|layer| self.shared.layers.path(layer)).collect()
+    }
+
+    /// Removes what failed pulls have left, until `need` is met. Blocks.
+    pub fn remove_unfinished(&self, need: &Need<'_>) -> io::Result<()> {
+        let shared = &*self.shared;
+        // A refused image asks again while it waits, and must not get the room of its own layers.
+        if need.path.starts_with(&shared.root) {
+            return remove_downloads(shared, Duration::ZERO, || need.is_met());
+        }
+        shared.layers.release_refused(ABANDONED_AFTER);
+        remove_layers(shared)?;
+        remove_downloads(shared, ABANDONED_AFTER, || need.is_met())
+    }
+
+    /// The downloads and the layers that belong to no image yet.
+    pub fn unfinished_files(&self) -> Vec<PathBuf> {
+        let of_images: BTreeSet<PathBuf> = self.shared.index().layers().iter().map(|layer| self.shared.layers.path(layer)).collect();
+        let layers = std::fs::read_dir(self.shared.root.join(LAYERS)).into_iter().flatten().flatten().map(|entry| entry.path());
+        layers.filter(|layer| !of_images.contains(layer)).chain([self.shared.root.join("downloads")]).collect()
     }
 
     /// The image of each name. Unlike a lookup, this does not count as a use.
@@ -94,8 +122,10 @@ fn remove_unused(shared: &Shared, in_use: &BTreeSet<Digest>, keep_for: Duration)
             removed.images.push(digest);
         }
     }
+    let keep_downloads = if keep_for.is_zero() { keep_for } else { KEEP_DOWNLOADS };
+    shared.layers.release_refused(keep_downloads);
     removed.layers = remove_layers(shared)?;
-    remove_downloads(shared, if keep_for.is_zero() { keep_for } else { KEEP_DOWNLOADS }, || false)?;
+    remove_downloads(shared, keep_downloads, || false)?;
     Ok(removed)
 }
 
@@ -117,9 +147,8 @@ fn unused(shared: &Shared, in_use: &BTreeSet<Digest>, keep_for: Duration, now: S
     let index = shared.index();
     let mut unused = Vec::new();
     for record in index.images() {
-        let is_used = in_use.contains(&record.digest) || Arc::strong_count(record) > 1;
         let last_used = index.last_used(record.digest)?;
-        match (is_used, last_used == STILL_USED) {
+        match (is_used(record, in_use), last_used == STILL_USED) {
             (true, true) => {}
             (true, false) => index.touch(record.digest, STILL_USED)?,
             (false, true) => {
@@ -133,6 +162,10 @@ fn unused(shared: &Shared, in_use: &BTreeSet<Digest>, keep_for: Duration, now: S
     }
     unused.sort();
     Ok(unused)
+}
+
+fn is_used(record: &Arc<Record>, in_use: &BTreeSet<Digest>) -> bool {
+    in_use.contains(&record.digest) || Arc::strong_count(record) > 1
 }
 
 /// Removes an image. Returns false if it is in use again.

@@ -7,6 +7,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
 
 use tokio::process::Command;
 use tokio::sync::Semaphore;
@@ -14,11 +15,11 @@ use tokio::sync::Semaphore;
 use super::layer_id::LayerId;
 use super::scratch::Scratch;
 use super::{LAYERS, SKELETONS, implicit_directories, lower_links};
-use crate::error::Cause;
-use crate::unpack::UnpackArgs;
+use crate::error::{Cause, LayerSize};
 use crate::unpack::report::Report;
+use crate::unpack::{Room, UnpackArgs};
 use pannier_download::digest::Digest;
-use pannier_files::room;
+use pannier_files::room::Need;
 use pannier_transfer::Received;
 use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
@@ -71,6 +72,8 @@ pub struct Layers {
     /// One permit per processor, since decompression uses a processor fully.
     processors: Semaphore,
     second_attempt: tokio::sync::Mutex<()>,
+    /// The layers of the last image, if the disk has refused it. They and their downloads stay for its next attempt.
+    refused: Mutex<Option<(Instant, Vec<Claim>)>>,
 }
 
 /// An unpacked layer in a temporary directory, not yet in the store.
@@ -102,6 +105,7 @@ impl Layers {
             claims: Mutex::default(),
             processors: Semaphore::new(processors),
             second_attempt: tokio::sync::Mutex::default(),
+            refused: Mutex::default(),
         }
     }
 
@@ -122,6 +126,15 @@ impl Layers {
         let claim = Claim::default();
         claims.insert(id.clone(), Arc::downgrade(&claim));
         claim
+    }
+
+    pub fn keep_refused(&self, claims: Vec<Claim>) {
+        *lock(&self.refused) = Some((Instant::now(), claims));
+    }
+
+    /// Gives up the layers of a refused image, if they have been kept for this long.
+    pub fn release_refused(&self, age: Duration) {
+        lock(&self.refused).take_if(|(since, _)| since.elapsed() >= age);
     }
 
     /// Removes the download at `path`, which has the name of its layer, unless a pull has claimed that layer.
@@ -154,19 +167,19 @@ impl Layers {
     }
 
     /// Unpacks a layer, compressed or not, in a child process. `weight`: the size of `layer` in bytes.
-    pub async fn unpack(&self, layer: File, weight: u64) -> Result<Unpacked, Cause> {
-        self.unpack_layer(Packed { input: Input::File(layer), weight }, false).await
+    pub async fn unpack(&self, layer: File, weight: u64, room: Room) -> Result<Unpacked, Cause> {
+        self.unpack_layer(Packed { input: Input::File(layer), weight }, false, room).await
     }
 
     /// Makes room for a layer that did not fit. Layers take turns until they are unpacked, so that no two count on the same room.
-    pub async fn make_room(&self, bytes: u64) -> Result<tokio::sync::MutexGuard<'_, ()>, Cause> {
+    pub async fn make_room(&self, size: LayerSize) -> Result<tokio::sync::MutexGuard<'_, ()>, Cause> {
         let turn = self.second_attempt.lock().await;
-        room::make(&self.directory, bytes)?;
+        Need { path: &self.directory, bytes: size.bytes, inodes: size.entries }.make()?;
         Ok(turn)
     }
 
     /// With a skeleton, the store can later read the layer's tar stream from its files.
-    pub async fn unpack_layer(&self, layer: Packed, records_skeleton: bool) -> Result<Unpacked, Cause> {
+    pub async fn unpack_layer(&self, layer: Packed, records_skeleton: bool, room: Room) -> Result<Unpacked, Cause> {
         let _processor = self.processors.acquire().await.map_err(|error| Cause::Store(error.to_string()))?;
         let scratch = Scratch::create(&self.scratch)?;
         let skeleton = records_skeleton.then(|| Scratch::create(&self.scratch)).transpose()?;
@@ -181,7 +194,7 @@ impl Layers {
             }
         };
         let mut command = Command::new(program);
-        command.args(args).args(UnpackArgs::to_args(scratch.path(), max_bytes, MAX_ENTRIES, skeleton_path.as_deref()));
+        command.args(args).args(UnpackArgs::to_args(scratch.path(), max_bytes, MAX_ENTRIES, room, skeleton_path.as_deref()));
         command.env_clear().stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().map_err(|error| Cause::Store(format!("cannot start {}: {error}", program.display())))?;
         // The command holds the pipe open, so the feeder would not notice the end of the child.
@@ -197,10 +210,10 @@ impl Layers {
         match Report::parse(&output.stdout) {
             Some(Report::Unpacked { digest, implied, lower_links }) => Ok(Unpacked { scratch, skeleton, digest, implied, lower_links }),
             Some(Report::Invalid(reason)) => Err(Cause::Invalid(reason)),
-            Some(Report::NoRoom(bytes)) => {
+            Some(Report::NoRoom(size)) => {
                 // The room of this attempt must be free before the next one asks.
                 blocking::run(move || scratch.remove()).await??;
-                Err(Cause::NoRoom(bytes))
+                Err(Cause::DoesNotFit(size))
             }
             Some(Report::Failed(reason)) => Err(Cause::Store(reason)),
             None => {

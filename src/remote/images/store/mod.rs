@@ -52,7 +52,7 @@ pub(crate) use layer_id::LayerId;
 pub(crate) use layers::{Claim, Layers, Packed, Unpacked, max_unpacked_size};
 use pannier_download::Activity;
 use pannier_download::digest::Digest;
-pub(crate) use previous::{Change, Previous};
+pub(crate) use previous::{BEGINNING_BYTES, Change, MIN_COMPARED_BYTES, Previous};
 pub(crate) use scratch::Scratch;
 use shared_pulls::SharedPulls;
 pub(crate) use unpacked_layer::open_part;
@@ -115,6 +115,11 @@ impl ImageStore {
         let shared = opened.await.map_err(|fault| error(fault.to_string()))?.map_err(|fault| error(fault.to_string()))?;
         check::check(&shared).await.map_err(error)?;
         Ok(Self { shared: Arc::new(shared), shared_pulls: SharedPulls::default() })
+    }
+
+    /// Whether the store in `root` has anything unpacked. It need not be open.
+    pub fn has_layers(root: &Path) -> bool {
+        std::fs::read_dir(root.join(LAYERS)).is_ok_and(|mut layers| layers.next().is_some())
     }
 
     /// Returns an image from the store, or pulls it from its registry. Callers that request the same image share one download.

@@ -67,7 +67,7 @@ async fn only_unused_images_are_removed() {
 
     // On a full disk, images are removed whatever their age.
     drop(one);
-    let make_room = |path: &str| store.make_room(&none, &Need { path: &store.directory.path().join(path), bytes: u64::MAX }).unwrap();
+    let make_room = |path: &str| store.make_room(&none, &Need::new(&store.directory.path().join(path), u64::MAX)).unwrap();
     assert_eq!(make_room("logs").images, [], "their tasks may be about to restart");
     let removed = make_room("images");
     assert_eq!((removed.images.len(), removed.layers), (2, 3));

@@ -10,13 +10,25 @@ use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 
 use super::tar::invalid;
 use pannier_download::digest::{Digest, Hasher};
+use pannier_transfer::Storage;
 
 pub(crate) const GZIP: &[u8] = &[0x1f, 0x8b];
-pub(crate) const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const BZIP2: &[u8] = b"BZh";
 const XZ: &[u8] = &[0xfd, b'7', b'z', b'X', b'Z', 0];
 /// The bytes 1 to 3 of a skippable frame. Its magic number is 0x184D2A50 to 0x184D2A5F, little-endian.
 const ZSTD_SKIPPABLE: &[u8] = &[0x2a, 0x4d, 0x18];
+
+/// How a layer that begins with these bytes is stored, for a transfer.
+pub(crate) fn storage_of(start: &[u8]) -> Storage {
+    if start.starts_with(GZIP) {
+        Storage::Gzip
+    } else if start.starts_with(ZSTD) {
+        Storage::Zstd
+    } else {
+        Storage::Plain
+    }
+}
 
 /// The content of `input`, decompressed if it is gzip, zstd, bzip2 or xz.
 pub fn decompress<'a>(input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {

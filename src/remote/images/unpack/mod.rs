@@ -22,9 +22,10 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Resource, Rlimit, chroot, getppid, getrlimit, setrlimit, umask};
 use rustix::thread::set_no_new_privs;
 
+use crate::error::LayerSize;
 use compression::Measured;
 use layer::Layer;
-use pannier_files::room;
+use pannier_files::room::Need;
 use report::Report;
 use skeleton::Recorder;
 use tar::{Entry, Kind, invalid};
@@ -35,12 +36,21 @@ pub const MODE: &str = "unpack-layer";
 /// The memory limit in bytes. Decompression needs most of it: zstd's window can have 128 MiB.
 const MEMORY: u64 = 1024 * 1024 * 1024;
 
+/// Whether the owner of the disk has made room for a layer. Its size is known only after the first attempt to unpack it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    /// The layer is unpacked as far as the floor stays free.
+    Unknown = 0,
+    Granted = 1,
+}
+
 /// The parsed command line of the child process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnpackArgs {
     directory: PathBuf,
     max_bytes: u64,
     max_entries: u64,
+    room: Room,
     /// Where the [`skeleton`] is written.
     skeleton: Option<PathBuf>,
 }
@@ -56,11 +66,13 @@ impl UnpackArgs {
         let mut number = || args.next()?.to_str()?.parse().ok();
         let max_bytes = number()?;
         let max_entries = number()?;
-        Some(Self { directory, max_bytes, max_entries, skeleton: args.next().map(PathBuf::from) })
+        let room = if number()? == Room::Granted as u64 { Room::Granted } else { Room::Unknown };
+        Some(Self { directory, max_bytes, max_entries, room, skeleton: args.next().map(PathBuf::from) })
     }
 
-    pub(crate) fn to_args(directory: &Path, max_bytes: u64, max_entries: u64, skeleton: Option<&Path>) -> Vec<OsString> {
-        let mut args: Vec<OsString> = vec![directory.into(), max_bytes.to_string().into(), max_entries.to_string().into()];
+    pub(crate) fn to_args(directory: &Path, max_bytes: u64, max_entries: u64, room: Room, skeleton: Option<&Path>) -> Vec<OsString> {
+        let mut args: Vec<OsString> = vec![directory.into()];
+        args.extend([max_bytes, max_entries, room as u64].map(|number| number.to_string().into()));
         args.extend(skeleton.map(OsString::from));
         args
     }
@@ -108,14 +120,14 @@ fn run(args: &UnpackArgs) -> io::Result<Report> {
         }
         let bytes = disk_bytes(&entry);
         needed_bytes = needed_bytes.saturating_add(bytes);
-        fits = fits && room::check(Path::new("/"), bytes).is_ok();
+        fits = fits && (args.room == Room::Granted || Need::new(Path::new("/"), bytes).is_met());
         // Without room, the rest is only measured, so that the agent knows how much to ask for.
         let applied = if fits { layer.apply(&entry, &mut reader) } else { io::copy(&mut reader, &mut io::sink()).map(drop) };
         applied.map_err(truncated).map_err(|error| io::Error::new(error.kind(), format!("{:?}: {error}", entry.path)))?;
         reader.input_mut().end_entry(&entry.path)?;
     }
     if !fits {
-        return Ok(Report::NoRoom(needed_bytes));
+        return Ok(Report::NoRoom(LayerSize { bytes: needed_bytes, entries }));
     }
     let (implied, lower_links) = layer.finish()?;
     let digest = reader.into_inner().finish().and_then(Measured::finish).map_err(truncated)?;
@@ -125,8 +137,7 @@ fn run(args: &UnpackArgs) -> io::Result<Report> {
 /// An estimate that is rather too high: each entry also counts with one block.
 fn disk_bytes(entry: &Entry) -> u64 {
     const BLOCK: u64 = 4096;
-    let data = entry.segments.as_ref().map_or(entry.size, |segments| segments.iter().map(|segment| segment.length).sum());
-    data.saturating_add(BLOCK)
+    entry.data_bytes().saturating_add(BLOCK)
 }
 
 /// Fails if the agent has ended: the next agent removes unfinished directories, so nothing may write to them any more.

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::PathBuf;
 
+use crate::error::LayerSize;
 use pannier_download::digest::Digest;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -19,8 +20,8 @@ pub enum Report {
     },
     /// Why the layer is invalid.
     Invalid(String),
-    /// The layer does not fit above the floor of the disk. It needs about this many bytes.
-    NoRoom(u64),
+    /// The layer does not fit above the floor of the disk.
+    NoRoom(LayerSize),
     /// Why this node cannot unpack the layer.
     Failed(String),
 }
@@ -44,7 +45,7 @@ impl Report {
                 bytes
             }
             Self::Invalid(reason) => format!("{INVALID}{}\n", reason.replace('\n', " ")).into_bytes(),
-            Self::NoRoom(bytes) => format!("{NO_ROOM}{bytes}\n").into_bytes(),
+            Self::NoRoom(LayerSize { bytes, entries }) => format!("{NO_ROOM}{bytes} {entries}\n").into_bytes(),
             Self::Failed(reason) => format!("{FAILED}{}\n", reason.replace('\n', " ")).into_bytes(),
         }
     }
@@ -55,8 +56,9 @@ impl Report {
         if let Some(reason) = line.strip_prefix(FAILED) {
             return Some(Self::Failed(reason.to_owned()));
         }
-        if let Some(bytes) = line.strip_prefix(NO_ROOM) {
-            return bytes.parse().ok().map(Self::NoRoom);
+        if let Some(size) = line.strip_prefix(NO_ROOM) {
+            let (bytes, entries) = size.split_once(' ')?;
+            return Some(Self::NoRoom(LayerSize { bytes: bytes.parse().ok()?, entries: entries.parse().ok()? }));
         }
         if let Some(reason) = line.strip_prefix(INVALID) {
             return Some(Self::Invalid(reason.to_owned()));
@@ -84,7 +86,7 @@ mod tests {
             },
             Report::Unpacked { digest: Digest::of(b""), implied: BTreeSet::new(), lower_links: BTreeMap::new() },
             Report::Invalid("a\"b".to_owned()),
-            Report::NoRoom(7),
+            Report::NoRoom(LayerSize { bytes: 7, entries: 2 }),
             Report::Failed("no space".to_owned()),
         ] {
             assert_eq!(Report::parse(&report.to_bytes()), Some(report));

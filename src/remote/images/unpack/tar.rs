@@ -55,6 +55,13 @@ pub struct Entry {
     pub segments: Option<Vec<Segment>>,
 }
 
+impl Entry {
+    /// The size without the holes of a sparse file.
+    pub fn data_bytes(&self) -> u64 {
+        self.segments.as_ref().map_or(self.size, |segments| segments.iter().map(|segment| segment.length).sum())
+    }
+}
+
 /// Returns the entries of an archive. Between entries, reading returns the data of the last one.
 pub struct Reader<R> {
     input: R,

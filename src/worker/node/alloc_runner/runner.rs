@@ -10,6 +10,7 @@ mod ended;
 mod halt;
 mod journal;
 mod messages;
+mod removal;
 mod report;
 mod restore;
 mod revert;
@@ -39,9 +40,6 @@ use crate::network::network_fields;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
 use crate::storage::anonymous_volumes::Predecessors;
-use crate::storage::ephemeral_disk;
-use crate::storage::kept_disks::KeptDisks;
-use crate::storage::left_files;
 use crate::task_runner::{KillReason, TaskInput};
 use crate::tasks::secrets_dir;
 use pannier_model::workflow::outputs::{OutputError, Variables};
@@ -51,7 +49,6 @@ use pannier_rpc::Assignment;
 use pannier_runtime::driver::TaskHandle;
 use pannier_util::blocking;
 use pannier_util::clock::{SteadyClock, Timestamp};
-use pannier_util::errors::OrLog as _;
 use pannier_util::random::random_u128;
 
 /// Time for the servers to answer after the agent's start.
@@ -114,6 +111,7 @@ pub struct AllocRunner {
     ran_since: Option<Timestamp>,
     may_start: bool,
     pub(super) forget: bool,
+    are_files_removed: bool,
     journal_retry: Option<Timestamp>,
     /// When the health of its tasks has to be checked again.
     health_due: Option<Timestamp>,
@@ -394,42 +392,6 @@ impl AllocRunner {
         if !may_restart && !self.shared.reverts.keeps(self.id()) {
             self.release_versions();
             self.shared.followed.cache().remove_allocation(self.id());
-        }
-    }
-
-    /// Removes the ended allocation from this node. Returns `false` if this has to be repeated.
-    ///
-    /// The journal's entry goes last, because only it lets the next agent finish the removal.
-    async fn remove(&mut self) -> bool {
-        self.release_cache();
-        while self.work.join_next().await.is_some() {}
-        let (dirs, kept, id) = (self.dirs.clone(), KeptDisks::of(&self.shared.config), self.id());
-        let permit = self.shared.removal_permits.acquire().await;
-        let (shared, view) = (Arc::clone(&self.shared), self.publish());
-        let remove = move || {
-            crate::output::logs::finish(&shared, &view);
-            if kept.has(id) {
-                return Ok(());
-            }
-            crate::output::results::keep(&shared, &view);
-            left_files::set_aside_all(&shared, &view)?;
-            ephemeral_disk::remove(&dirs)
-        };
-        let removed = blocking::run(remove).await.flatten();
-        drop(permit);
-        if let Err(error) = removed {
-            tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; the agent's next start tries again");
-            return true;
-        }
-        // A power cut could bring the directories back. A full disk may refuse the sync, and needs the removal all the more.
-        self.shared.removal_sync.sync().await.or_log();
-        match self.shared.journal.remove(self.id()).await {
-            Ok(()) | Err(JournalError::Closed) => true,
-            Err(error) => {
-                tracing::error!(alloc = %self.id(), %error, "cannot remove the allocation from the journal");
-                self.journal_retry = Some(self.clock.now() + JOURNAL_RETRY);
-                false
-            }
         }
     }
 

@@ -9,8 +9,9 @@ use tokio::time::sleep;
 
 use crate::allocations::running_downloads::RunningDownload;
 use crate::shared::Shared;
-use crate::task_runner::prefetch::prefetch;
+use crate::task_runner::prefetch::{Order, prefetch};
 use pannier_model::download::{DownloadKey, DownloadStatus};
+use pannier_model::policy::UpdateStrategy;
 use pannier_rpc::transfers::TransferSubject;
 use pannier_rpc::{Assignment, AssignmentBatch};
 use pannier_util::backoff::Backoff;
@@ -54,9 +55,10 @@ async fn run(shared: Arc<Shared>, key: DownloadKey, assignment: Assignment, is_a
     let mut pauses = Backoff::new(RETRY_BASE, REPEAT_MAX);
     let failed = |problem: &str| DownloadStatus::Failed(problem.chars().take(MAX_CAUSE).collect::<String>().into());
     let download = RunningDownload::begin(&shared, TransferSubject::Download(key.clone()));
+    let order = Order { download: &download, patience: patience_for_room(&key, &assignment) };
     let held = loop {
         let advances = download.counters().advances;
-        let result = Box::pin(prefetch(&shared, &assignment, &download)).await;
+        let result = Box::pin(prefetch(&shared, &assignment, order)).await;
         if download.counters().advances > advances {
             attempts = 1;
         }
@@ -80,4 +82,14 @@ async fn run(shared: Arc<Shared>, key: DownloadKey, assignment: Assignment, is_a
             sleep(backoff.next_delay()).await;
         }
     }
+}
+
+/// An update waits for room as it does for memory: until its progress deadline. In a fleet, one node must not hold up the others, so
+/// it counts as failed at once, and gets another order later.
+fn patience_for_room(key: &DownloadKey, Assignment { job, .. }: &Assignment) -> Duration {
+    if job.staging.is_some() && key.deployment().is_some() {
+        return Duration::ZERO;
+    }
+    let stated = job.group(&key.group).and_then(|group| group.update.as_ref()).map(|update| update.progress_deadline);
+    stated.filter(|deadline| !deadline.is_zero()).unwrap_or(UpdateStrategy::default().progress_deadline)
 }

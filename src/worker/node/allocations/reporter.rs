@@ -110,16 +110,21 @@ impl Reports {
     pub async fn confirmed(&self, id: AllocId) {
         loop {
             let confirmed = self.confirmed.notified();
-            let is_open = {
-                // Held for both lookups: a report moves between the two collections only under this lock.
-                let pending = self.pending();
-                pending.contains_key(&id) || lock(&self.in_flight).contains(&id)
-            };
-            if !is_open && !self.is_frozen() {
+            if self.is_confirmed(id) {
                 return;
             }
             confirmed.await;
         }
+    }
+
+    /// Whether [`Self::confirmed`] would resolve now.
+    pub fn is_confirmed(&self, id: AllocId) -> bool {
+        let is_open = {
+            // Held for both lookups: a report moves between the two collections only under this lock.
+            let pending = self.pending();
+            pending.contains_key(&id) || lock(&self.in_flight).contains(&id)
+        };
+        !is_open && !self.is_frozen()
     }
 
     /// Sends reports, and never returns. `on_unknown` is notified when the servers do not know the node.

@@ -52,6 +52,24 @@ struct Table {
     recorded_removals: Option<BTreeSet<AllocId>>,
 }
 
+impl Table {
+    /// Replaces the record of an ended allocation by a runner, whose loop the caller starts.
+    fn wake(&mut self, id: AllocId, shared: &Arc<Shared>) -> Option<(AllocRunner, AllocRunnerHandle)> {
+        let ended = self.ended.remove(&id)?;
+        self.removable.remove(&(ended.ended_at, id));
+        let (runner, handle) = ended.into_runner(Arc::clone(shared));
+        self.handles.insert(id, handle.clone());
+        Some((runner, handle))
+    }
+
+    fn note_early_removal(&mut self, id: AllocId) {
+        self.early_removals += 1;
+        if let Some(recorded) = &mut self.recorded_removals {
+            recorded.insert(id);
+        }
+    }
+}
+
 impl Runners {
     pub fn new(shared: Arc<Shared>) -> Arc<Self> {
         Arc::new(Self {
@@ -159,11 +177,8 @@ impl Runners {
             handle.send(message);
             return Some(handle.clone());
         }
-        let ended = table.ended.remove(&id)?;
-        table.removable.remove(&(ended.ended_at, id));
-        let (runner, handle) = ended.into_runner(Arc::clone(&self.shared));
+        let (runner, handle) = table.wake(id, &self.shared)?;
         handle.send(message);
-        table.handles.insert(id, handle.clone());
         // A runtime that shuts down drops the task at once, and its `Entry` takes the lock.
         drop(table);
         self.spawn_loop(runner);
@@ -229,6 +244,28 @@ impl Runners {
         table.removable.first().filter(|_| table.removable.len() > kept).map(|(_, id)| *id)
     }
 
+    /// The ended allocations that may be removed, the oldest first.
+    pub(crate) fn removable(&self) -> Vec<AllocId> {
+        self.table().removable.iter().map(|(_, id)| *id).collect()
+    }
+
+    /// Removes the files of a result of [`Self::removable`] on this thread, unless it has been claimed since. The servers must have
+    /// confirmed its end. Blocks.
+    pub(crate) fn remove_now(self: &Arc<Self>, id: AllocId) {
+        let mut table = self.table();
+        let Some(ended_at) = table.ended.get(&id).map(|ended| ended.ended_at) else { return };
+        if !table.removable.contains(&(ended_at, id)) {
+            return;
+        }
+        table.note_early_removal(id);
+        let Some((mut runner, handle)) = table.wake(id, &self.shared) else { return };
+        handle.send(AllocMessage::Forget);
+        drop(table);
+        // Other messages wait meanwhile. The runner then completes the removal.
+        runner.remove_files_now();
+        self.spawn_loop(runner);
+    }
+
     /// Begins to remove an allocation that the servers still know. They must have confirmed its end.
     pub fn remove_early(self: &Arc<Self>, id: AllocId) -> Option<AllocRunnerHandle> {
         self.remove_locked(self.table(), id)
@@ -247,10 +284,7 @@ impl Runners {
     }
 
     fn remove_locked(self: &Arc<Self>, mut table: MutexGuard<'_, Table>, id: AllocId) -> Option<AllocRunnerHandle> {
-        table.early_removals += 1;
-        if let Some(recorded) = &mut table.recorded_removals {
-            recorded.insert(id);
-        }
+        table.note_early_removal(id);
         self.send_locked(table, id, AllocMessage::Forget)
     }
 

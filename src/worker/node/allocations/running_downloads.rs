@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::shared::Shared;
+use pannier_files::room::Refusal;
 use pannier_rpc::LinkError;
 use pannier_rpc::transfers::{TransferReport, TransferSubject};
 use pannier_runtime::driver::EventSink;
@@ -22,6 +23,9 @@ const METERED_REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 const RETRY_BASE: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// How often a refused download asks the disk again.
+const ROOM_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct RunningDownloads {
@@ -142,6 +146,39 @@ impl Drop for RunningDownload {
         let removed = lock(&downloads.figures).remove(&self.id);
         if removed.is_some_and(|(_, figures)| !figures.parts.is_empty()) {
             downloads.changed.notify_one();
+        }
+    }
+}
+
+/// Repeats an `attempt` that the disk has refused, as soon as there is room. All waits together take no longer than `patience`.
+pub async fn when_there_is_room<T, E, F>(
+    mut patience: Duration,
+    mut attempt: impl FnMut() -> F,
+    refusal_of: impl Fn(&E) -> Option<&Refusal>,
+) -> Result<T, E>
+where
+    F: Future<Output = Result<T, E>>,
+{
+    loop {
+        let error = match attempt().await {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        let Some(refusal) = refusal_of(&error).cloned() else { return Err(error) };
+        tracing::warn!(%refusal, "a download has no room");
+        let began = tokio::time::Instant::now();
+        if timeout(patience, until_there_is_room(&refusal)).await.is_err() {
+            return Err(error);
+        }
+        patience = patience.saturating_sub(began.elapsed());
+    }
+}
+
+async fn until_there_is_room(refusal: &Refusal) {
+    loop {
+        sleep(ROOM_INTERVAL).await;
+        if refusal.need().make().is_ok() {
+            return;
         }
     }
 }

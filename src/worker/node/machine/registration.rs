@@ -148,6 +148,7 @@ impl Registration {
             let before = shared.node.load_full();
             let mut now = fingerprint::refresh(&before, &shared.config, &shared.runtime.drivers());
             shared.networks.update_facts(&mut now);
+            shared.disks.update_facts(&mut now);
             crate::volumes::add_btrfs_fact(&mut now);
             let changed = !now.same_registration(&before);
             if changed {

@@ -1,22 +1,23 @@
-//! Watches how much disk space allocations use, and how much is left.
+//! Keeps the floor of the disk free, and watches how much disk space allocations use.
 //!
 //! An allocation that uses more than its `ephemeral_disk` gets an event, and ends if the operator has configured that. When the disk is
 //! nearly full and its owner can delete nothing more, it ends in any case: the agent and all other tasks need the remaining space.
 
-use std::collections::HashSet;
-use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
 use super::alloc_dir::AllocDir;
+use super::disk_report;
 use crate::alloc_runner::AllocMessage;
 use crate::allocations::runners::Runners;
 use crate::shared::Shared;
 use pannier_files::removal::remove_tree;
-use pannier_files::room;
+use pannier_files::{room, space};
 use pannier_isolation::disk_quota::Project;
 use pannier_model::MebiBytes;
 use pannier_runtime::kept_root;
@@ -27,30 +28,52 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(20);
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after a measurement is this many times as long as the measurement. So a disk with many files is measured less often.
-const SHARE_OF_TIME: u32 = 20;
+pub(super) const SHARE_OF_TIME: u32 = 20;
 
 /// The same factor when the disk is nearly full.
 const SHARE_WHEN_LOW: u32 = 2;
 
-/// Measures the allocations and sends the results to their runners. Runs until it is aborted.
+/// Runs until it is aborted.
 pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
+    let _stores = super::stores::register(&shared, &runners);
+    let is_low = Notify::new();
+    tokio::join!(keep_floor(&shared, &is_low), measure_allocations(&shared, &runners, &is_low), disk_report::measure_on_request(&shared));
+}
+
+async fn keep_floor(shared: &Shared, is_low: &Notify) {
     let root = shared.config.alloc_root();
     let client_dir = shared.config.client_dir();
-    let _stores = super::stores::register(&shared);
-    let mut was_low = room::is_low(&root);
     loop {
-        let since = Instant::now();
-        while since.elapsed() < MEASURE_INTERVAL && !room::is_low(&root) && !room::is_low(&client_dir) {
-            tokio::time::sleep(FREE_SPACE_INTERVAL).await;
+        sleep(FREE_SPACE_INTERVAL).await;
+        room::keep_floor(&client_dir);
+        if !room::keep_floor(&root) {
+            is_low.notify_one();
         }
-        // A refusal has no consequence of its own: the writers to that disk get theirs.
-        let _ = room::make(&client_dir, 0);
-        let is_low = room::make(&root, 0).is_err_and(|error| error.kind() == ErrorKind::StorageFull);
-        if std::mem::replace(&mut was_low, is_low) != is_low {
-            shared.facts_changed.notify_one();
+        if !room::fits_cache(&client_dir, 0) {
+            blocking::in_place(|| ask_for_images(shared));
         }
-        crate::output::logs::prune(&shared);
-        crate::output::results::prune(&shared).await;
+        disk_report::update_problem(shared);
+    }
+}
+
+fn ask_for_images(shared: &Shared) {
+    let store = shared.config.volume_store();
+    for volume in store.images() {
+        if let Err(error) = store.image(volume).ask_for_headroom() {
+            tracing::debug!(%volume, %error, "the image of a volume cannot grow");
+        }
+    }
+}
+
+/// Sends the results to the runners of the allocations.
+async fn measure_allocations(shared: &Arc<Shared>, runners: &Runners, became_low: &Notify) {
+    let root = shared.config.alloc_root();
+    loop {
+        // Either the time has passed, or the disk is low.
+        let _ = timeout(MEASURE_INTERVAL, became_low.notified()).await;
+        let is_low = !room::keep_floor(&root);
+        crate::output::logs::prune(shared);
+        crate::output::results::prune(shared).await;
         let started = Instant::now();
         for (id, handle) in runners.all() {
             let view = handle.view();
@@ -62,12 +85,13 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
             let directory = dirs.root().to_owned();
             let is_held = Project::of_directory(&directory).is_some();
             directories.push(directory);
-            if let Ok(used) = blocking::run(move || used(directories)).await {
+            if let Ok(used) = blocking::run(move || used(&directories)).await {
                 handle.send(AllocMessage::DiskUsage { used, limit, is_held, is_low });
             }
         }
+        disk_report::measure_spare_bytes(shared).await;
         let share = if is_low { SHARE_WHEN_LOW } else { SHARE_OF_TIME };
-        tokio::time::sleep(FREE_SPACE_INTERVAL + started.elapsed() * share).await;
+        sleep(FREE_SPACE_INTERVAL + started.elapsed() * share).await;
     }
 }
 
@@ -87,44 +111,15 @@ fn discard(path: &Path) {
     }
 }
 
-/// Disk usage of all files below `directories`. Hard-linked files are counted once.
-fn used(directories: Vec<PathBuf>) -> MebiBytes {
-    MebiBytes(used_bytes(directories) >> 20)
-}
-
-pub fn used_bytes(directories: Vec<PathBuf>) -> u64 {
-    const BLOCK: u64 = 512;
-    let mut blocks = 0;
-    let mut linked = HashSet::new();
-    let mut rest = directories;
-    while let Some(directory) = rest.pop() {
-        // Files may disappear during the walk.
-        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let Ok(found) = entry.metadata() else { continue };
-            if found.is_dir() {
-                rest.push(entry.path());
-            }
-            if found.is_dir() || found.nlink() == 1 || linked.insert(found.ino()) {
-                blocks += found.blocks();
-            }
-        }
-    }
-    blocks * BLOCK
+fn used(directories: &[PathBuf]) -> MebiBytes {
+    MebiBytes(space::used_bytes(directories.iter().map(PathBuf::as_path)) >> 20)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::fs;
 
-    #[test]
-    fn files_are_counted_once_and_holes_are_not() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("a"), vec![1; 3 << 20]).unwrap();
-        fs::hard_link(dir.path().join("a"), dir.path().join("b")).unwrap();
-        fs::File::create(dir.path().join("hole")).unwrap().set_len(1 << 30).unwrap();
-        std::os::unix::fs::symlink("/", dir.path().join("link")).unwrap();
-        assert_eq!(used(vec![dir.path().to_owned()]), MebiBytes(3));
-    }
+    use super::*;
 
     #[test]
     fn only_temporary_files_are_removed() {

@@ -5,6 +5,7 @@ pub(crate) mod anonymous_volumes;
 pub(crate) mod beneath;
 pub(crate) mod dir_layout;
 pub(crate) mod disk_archive;
+pub(crate) mod disk_report;
 pub(crate) mod disk_watch;
 pub(crate) mod ephemeral_disk;
 pub mod files;

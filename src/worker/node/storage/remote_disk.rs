@@ -32,7 +32,7 @@ enum Failure {
     Transfer(String),
 }
 
-const RULES: Rules = Rules { includes: is_inherited, needs_extended_attributes: false };
+const RULES: Rules = Rules { includes: is_inherited, needs_extended_attributes: false, ..Rules::EVERYTHING };
 
 /// `alloc/data` and the `local` directories of the tasks. Neither they nor their parents may be links, because they are renamed later.
 fn is_inherited(path: &Path, is_directory: bool) -> bool {

@@ -3,28 +3,94 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
+use tokio::runtime::Handle;
+
+use super::alloc_dir::AllocDir;
+use super::kept_disks::KeptDisks;
+use crate::allocations::runners::Runners;
+use crate::offline::offline_restart::may_run_again;
 use crate::output::{logs, results};
 use crate::shared::Shared;
 use pannier_files::room::{self, Kind, Need, Registration};
-
-/// A run copies an input file from the cache within this time after it has asked for it.
-const INPUT_USE_TIME: Duration = Duration::from_secs(60);
+use pannier_model::{AllocId, StopReason};
+use pannier_runtime::kept_root;
 
 type Shrink = fn(&Shared, &Need<'_>) -> io::Result<()>;
 
-pub fn register(shared: &Arc<Shared>) -> [Registration; 3] {
+/// The ended allocations, as far as nobody may want their files again.
+#[derive(Clone)]
+struct EndedAllocations {
+    shared: Arc<Shared>,
+    runners: Arc<Runners>,
+    /// The owner may call from any thread.
+    runtime: Handle,
+}
+
+pub fn register(shared: &Arc<Shared>, runners: &Arc<Runners>) -> [Registration; 4] {
     let add = |kind: Kind, directory: PathBuf, shrink: Shrink| {
         let shared = Arc::clone(shared);
         room::register(kind, directory, move |need| shrink(&shared, need))
     };
+    let ended = EndedAllocations { shared: Arc::clone(shared), runners: Arc::clone(runners), runtime: Handle::current() };
     [
-        add(Kind::Caches, shared.config.client_dir(), |shared, need| shared.inputs.shrink(INPUT_USE_TIME, || need.is_met())),
-        add(Kind::OldLogs, shared.config.client_dir(), |shared, need| {
+        add(Kind::Caches, shared.inputs.directory().to_owned(), |shared, need| shared.inputs.shrink(|| need.is_met())),
+        ended.register(),
+        add(Kind::OldLogs, logs::archive_directory(&shared.config), |shared, need| {
             logs::make_room(shared, need);
             Ok(())
         }),
-        add(Kind::OldResults, shared.config.alloc_root(), results::make_room),
+        add(Kind::OldResults, shared.results.directory().to_owned(), results::make_room),
     ]
+}
+
+impl EndedAllocations {
+    fn register(self) -> Registration {
+        let root = self.shared.config.alloc_root();
+        let listed = self.clone();
+        room::register_parts(
+            Kind::EndedAllocations,
+            root,
+            move || listed.directories(),
+            move |need| {
+                self.shrink(need);
+                Ok(())
+            },
+        )
+    }
+
+    fn directories(&self) -> Vec<PathBuf> {
+        let roots = self.dispensable().map(|id| self.directory_of(id));
+        roots.flat_map(|root| [kept_root::directory(&root), root]).collect()
+    }
+
+    fn shrink(&self, need: &Need<'_>) {
+        let _context = self.runtime.enter();
+        for id in self.dispensable().take_while(|_| !need.is_met()) {
+            tracing::debug!(alloc = %id, "removing an ended allocation for room");
+            self.runners.remove_now(id);
+        }
+    }
+
+    /// The oldest first.
+    fn dispensable(&self) -> impl Iterator<Item = AllocId> {
+        self.runners.removable().into_iter().filter(|id| self.is_dispensable(*id))
+    }
+
+    fn is_dispensable(&self, id: AllocId) -> bool {
+        let Some(view) = self.runners.view(id) else { return false };
+        let shared = &self.shared;
+        let root = self.directory_of(id);
+        let may_start_again = may_run_again(&view) || shared.reverts.keeps(id);
+        // A successor on another node may still fetch these.
+        let has_data = kept_root::volumes(&root).exists() || KeptDisks::of(&shared.config).has(id);
+        // The files of a stopped container may be a database. Those of a replaced one go, as they do with Docker.
+        let is_replaced = StopReason::of(&view.assignment.allocation) == Some(StopReason::Updated);
+        let is_stopped_container = !is_replaced && view.task_states.keys().any(|task| kept_root::layer(&root, task).exists());
+        shared.reports.is_confirmed(id) && !may_start_again && !has_data && !is_stopped_container
+    }
+
+    fn directory_of(&self, id: AllocId) -> PathBuf {
+        AllocDir::new(&self.shared.config.alloc_root(), id).root().to_owned()
+    }
 }

@@ -1,6 +1,6 @@
 //! Puts the input files and directories of a run into `alloc/input`. The node caches them, so that the runs of a batch share one download.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -61,16 +61,15 @@ pub(super) async fn fetch(request: &LaunchRequest) -> Result<(), LaunchFailure> 
     let staging = Staging::create(&request.dirs).map_err(setup_failure)?;
     for (name, input) in &run.inputs {
         let file = check(name, input)?;
-        download_with_retries(request, name, file).await?;
-        let cached = request.shared.inputs.path(file.id);
+        let cached = download_with_retries(request, name, file).await?;
         // Inside the allocation's directory, the kernel would report its quota as the disk.
-        room::make(&request.shared.config.alloc_root(), file.bytes).map_err(setup_failure)?;
+        room::make(&request.shared.config.alloc_root(), file.bytes).map_err(|refusal| setup_failure(refusal.into()))?;
         if run.input_directories.contains(name) {
-            Box::pin(unpack(&request.shared, &cached, &staging.0, name)).await?;
+            Box::pin(unpack(&request.shared, cached, &staging.0, name)).await?;
             continue;
         }
         let target = staging.0.join(&**name);
-        let copied = blocking::run(move || copy(&cached, &target)).await.map_err(setup_failure)?;
+        let copied = blocking::run(move || copy(cached, &target)).await.map_err(setup_failure)?;
         copied.map_err(setup_failure)?;
     }
     let directory = request.dirs.shared().join(DIRECTORY);
@@ -120,16 +119,16 @@ fn check(name: &str, input: &InputFile) -> Result<HashedFile, LaunchFailure> {
 }
 
 /// With a hard link, a task could change the input of other runs.
-fn copy(cached: &Path, target: &Path) -> io::Result<()> {
-    fs::copy(cached, target)?;
-    fs::set_permissions(target, Permissions::from_mode(0o755))?;
+fn copy(mut cached: File, target: &Path) -> io::Result<()> {
+    let mut target = File::create_new(target)?;
+    io::copy(&mut cached, &mut target)?;
+    target.set_permissions(Permissions::from_mode(0o755))?;
     // A task that starts again after a power cut must not find a shortened file.
-    fs::File::open(target)?.sync_all()
+    target.sync_all()
 }
 
-/// Unpacks the archive in the file `cached` to the directory `name` in `staging`.
-async fn unpack(shared: &Shared, cached: &Path, staging: &Path, name: &str) -> Result<(), LaunchFailure> {
-    let archive = fs::File::open(cached).map_err(setup_failure)?;
+/// Unpacks the archive to the directory `name` in `staging`.
+async fn unpack(shared: &Shared, archive: File, staging: &Path, name: &str) -> Result<(), LaunchFailure> {
     let destination = Destination { root: staging.to_owned(), path: name.into(), owner: None };
     if let Err(problem) = shared.artifacts.unpack_tar(archive, &destination, MAX_ENTRIES).await {
         let problem = format!("cannot unpack the input directory {name:?}, which must be a tar archive, plain or gzip: {problem}");
@@ -164,10 +163,14 @@ fn setup_failure(error: io::Error) -> LaunchFailure {
     LaunchFailure::transient(FailureKind::Setup, format!("cannot write the input files: {error}"))
 }
 
-async fn download_with_retries(request: &LaunchRequest, name: &Text, file: HashedFile) -> Result<(), LaunchFailure> {
+async fn download_with_retries(request: &LaunchRequest, name: &Text, file: HashedFile) -> Result<File, LaunchFailure> {
     let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
     let mut attempts = 0;
-    while let Err(error) = download(&request.shared, request.assignment.allocation.id, name, file).await {
+    loop {
+        let error = match download(&request.shared, request.assignment.allocation.id, name, file).await {
+            Ok(cached) => return Ok(cached),
+            Err(error) => error,
+        };
         let problem = format!("cannot download the input {name:?}: {error}");
         attempts += 1;
         if attempts == MAX_ATTEMPTS {
@@ -178,19 +181,23 @@ async fn download_with_retries(request: &LaunchRequest, name: &Text, file: Hashe
         }
         tokio::time::sleep(backoff.next_delay()).await;
     }
-    Ok(())
 }
 
 /// Loads a file into the cache, unless it is there. It waits while no server can be reached, and continues on whichever responds.
-async fn download(shared: &Shared, allocation: AllocId, name: &Text, file: HashedFile) -> Result<(), DownloadError> {
+/// The result is open, because the cache may give way at any time.
+async fn download(shared: &Shared, allocation: AllocId, name: &Text, file: HashedFile) -> Result<File, DownloadError> {
     let _turn = shared.inputs.download_turn(file.id).await;
-    if shared.inputs.renew(file.id) {
-        return Ok(());
+    shared.inputs.renew(file.id);
+    let path = shared.inputs.path(file.id);
+    match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        opened => return Ok(opened?),
     }
     let source = InputSource { shared, allocation, name };
     let wanted = Wanted::new(file.id);
     let received = Box::pin(shared.incoming_inputs.receive_patiently(&wanted, &source, &|_| {})).await?;
-    Ok(shared.inputs.adopt(file.id, move |path| received.save(path)).await?)
+    shared.inputs.adopt(file.id, move |path| received.save(path)).await?;
+    Ok(File::open(path)?)
 }
 
 impl Source for InputSource<'_> {

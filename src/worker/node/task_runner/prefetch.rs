@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
 use super::{artifacts, pre_start, secrets};
-use crate::allocations::running_downloads::RunningDownload;
+use crate::allocations::running_downloads::{RunningDownload, when_there_is_room};
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
 use pannier_artifacts::{ArtifactError, Downloaded, Request};
@@ -50,12 +51,15 @@ impl PrefetchedArtifacts {
     }
 }
 
-/// Writes nothing but the downloads.
-pub async fn prefetch(
-    shared: &Arc<Shared>,
-    Assignment { allocation, job }: &Assignment,
-    download: &RunningDownload,
-) -> Result<Held, LaunchFailure> {
+/// A download, and how long each of its parts waits for room on the disk.
+#[derive(Clone, Copy)]
+pub struct Order<'a> {
+    pub download: &'a RunningDownload,
+    pub patience: Duration,
+}
+
+/// Writes nothing but the downloads. A lack of room that has outlasted the patience is a permanent failure.
+pub async fn prefetch(shared: &Arc<Shared>, Assignment { allocation, job }: &Assignment, order: Order<'_>) -> Result<Held, LaunchFailure> {
     let id = AllocId(random_u128());
     let allocation = Arc::new(Allocation { id, ..Allocation::clone(allocation) });
     let mut held = Held::new();
@@ -79,7 +83,7 @@ pub async fn prefetch(
         };
         let is_prestart = |task: &Task| task.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.hook == LifecycleHook::Prestart);
         let starts_first = is_prestart(task) || (task.is_main() && !group.tasks.iter().any(is_prestart));
-        if let Err(failure) = prefetch_task(&request, starts_first, download, &mut held).await {
+        if let Err(failure) = prefetch_task(&request, starts_first, order, &mut held).await {
             return Err(LaunchFailure { problem: request.secrets.redact(&failure.problem), ..failure });
         }
     }
@@ -87,12 +91,8 @@ pub async fn prefetch(
 }
 
 /// Each entry of `held` is one part of the `download`.
-async fn prefetch_task(
-    request: &LaunchRequest,
-    starts_first: bool,
-    download: &RunningDownload,
-    held: &mut Held,
-) -> Result<(), LaunchFailure> {
+async fn prefetch_task(request: &LaunchRequest, starts_first: bool, order: Order<'_>, held: &mut Held) -> Result<(), LaunchFailure> {
+    let Order { download, patience } = order;
     let (shared, task, allocation) = (&request.shared, request.task()?, &request.assignment.allocation);
     let _ = tokio::time::timeout(SECRETS_TIMEOUT, secrets::peek(request, &request.describe(None)?.env)).await;
     let mut set_up = request.describe(None)?;
@@ -101,8 +101,12 @@ async fn prefetch_task(
     for wanted in wanted.into_iter().filter(|wanted| is_known(wanted, &id) && (starts_first || !is_local(wanted))) {
         let part = held.len();
         let progress = |bytes: u64| download.note(part, bytes, 0);
-        let may_pass = |error: &ArtifactError| !error.is_permanent();
-        let downloaded = download.repeat(|| shared.artifacts.download(&wanted, &progress), may_pass).await?;
+        let may_pass = |error: &ArtifactError| !error.is_permanent() && error.refusal().is_none();
+        let attempt = || download.repeat(|| shared.artifacts.download(&wanted, &progress), may_pass);
+        let downloaded = match Box::pin(when_there_is_room(patience, attempt, ArtifactError::refusal)).await {
+            Err(error) if error.refusal().is_some() => return Err(LaunchFailure::permanent(FailureKind::Artifact, error.to_string())),
+            downloaded => downloaded?,
+        };
         held.push(Box::new(shared.prefetched.add(Artifact { job: allocation.job.clone(), request: wanted, downloaded })));
     }
     if task.templates.iter().any(|template| template.env) {
@@ -112,23 +116,23 @@ async fn prefetch_task(
     if let Some(driver) = shared.runtime.driver(&task.driver).filter(|_| task.image().is_some()) {
         let context = request.context(&set_up)?;
         let steps = pre_start::with_own_image(&context);
-        prefetch_image(&*driver, context, download, held).await?;
+        prefetch_image(&*driver, context, order, held).await?;
         for step in steps {
-            prefetch_image(&*driver, step, download, held).await?;
+            prefetch_image(&*driver, step, order, held).await?;
         }
     }
     Ok(())
 }
 
-async fn prefetch_image(
-    driver: &dyn TaskDriver,
-    mut context: TaskContext,
-    download: &RunningDownload,
-    held: &mut Held,
-) -> Result<(), StartError> {
+async fn prefetch_image(driver: &dyn TaskDriver, mut context: TaskContext, order: Order<'_>, held: &mut Held) -> Result<(), StartError> {
+    let Order { download, patience } = order;
     context.events = download.follow(held.len(), context.events.clone());
-    let may_pass = |error: &StartError| !matches!(error, StartError::Permanent(_));
-    let image = download.repeat(|| driver.prefetch(&context), may_pass).await?;
+    let may_pass = |error: &StartError| matches!(error, StartError::Transient(_) | StartError::Unreachable(_));
+    let attempt = || download.repeat(|| driver.prefetch(&context), may_pass);
+    let image = match Box::pin(when_there_is_room(patience, attempt, StartError::refusal)).await {
+        Err(StartError::NoRoom(problem, _)) => return Err(StartError::Permanent(problem)),
+        image => image?,
+    };
     held.push(Box::new(image));
     Ok(())
 }

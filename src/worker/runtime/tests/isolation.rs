@@ -30,7 +30,7 @@ use support::{Bench, eventually, is_running};
 fn message(error: StartError) -> String {
     match error {
         StartError::Permanent(message) => message,
-        StartError::Transient(message) | StartError::Unreachable(message) => panic!("another try would not help: {message}"),
+        other => panic!("another try would not help: {other}"),
     }
 }
 

@@ -39,10 +39,12 @@ pub struct Rules {
     pub includes: fn(&Path, bool) -> bool,
     /// Whether it is an error that the receiver cannot store an extended attribute.
     pub needs_extended_attributes: bool,
+    /// Whether the receiver refuses data that would take the floor of its disk.
+    pub leaves_floor: bool,
 }
 
 impl Rules {
-    pub const EVERYTHING: Self = Self { includes: |_, _| true, needs_extended_attributes: true };
+    pub const EVERYTHING: Self = Self { includes: |_, _| true, needs_extended_attributes: true, leaves_floor: false };
 }
 
 /// How far a pass is. The sizes are without holes.

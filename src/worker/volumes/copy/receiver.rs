@@ -12,6 +12,8 @@ use rustix::io::Errno;
 use super::attributes::{Attributes, Entry};
 use super::frame::{BLOCK, Frame, MAGIC};
 use super::{CopyError, MAX_DEPTH, Progress, Received, Rules, directory};
+use pannier_files::room::{self, Need};
+use pannier_files::space;
 
 /// Up to this many changed files and directories are synced one by one. Syncing the file system also waits for the writes of other
 /// tasks.
@@ -34,7 +36,7 @@ pub fn receive(input: &mut dyn Read, root: &Path, rules: Rules, on_progress: &mu
         progress: Progress::default(),
         written_bytes: 0,
     };
-    receiver.begin()?;
+    receiver.begin(root)?;
     let Frame::Directory { attributes, is_changed, .. } = receiver.next()? else { return Err(OUT_OF_PLACE) };
     directory::make_writable(&opened, OsStr::new(".")).map_err(|error| receiver.failure(error))?;
     receiver.directory(opened.try_clone().map_err(|error| receiver.failure(error))?, &attributes, is_changed)?;
@@ -62,8 +64,8 @@ struct Receiver<'a> {
 }
 
 impl Receiver<'_> {
-    /// Refuses a first pass that cannot fit, before it fills the disk.
-    fn begin(&mut self) -> Result<(), CopyError> {
+    /// Makes room for a first pass, or refuses it before it fills the disk.
+    fn begin(&mut self, root: &Path) -> Result<(), CopyError> {
         let mut magic = [0; MAGIC.len()];
         self.input.read_exact(&mut magic).map_err(CopyError::Interrupted)?;
         if magic != *MAGIC {
@@ -74,10 +76,13 @@ impl Receiver<'_> {
             Frame::Failed(reason) => return Err(CopyError::Sender(reason)),
             _ => return Err(OUT_OF_PLACE),
         };
-        let disk = fs::fstatvfs(self.root).map_err(|error| self.failure(error))?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if needed > free && disk.f_blocks > 0 && directory::names(self.root).is_ok_and(|names| names.is_empty()) {
-            return Err(CopyError::NoSpace { needed, free });
+        if directory::names(self.root).is_ok_and(|names| names.is_empty()) && !Need::new(root, needed).free_up() {
+            let disk = space::usage(root).map_err(|error| self.failure(error))?;
+            let floor = if self.rules.leaves_floor { room::floor_bytes(disk.total_bytes) } else { 0 };
+            let free = disk.available_bytes.saturating_sub(floor);
+            if needed > free && disk.total_bytes > 0 {
+                return Err(CopyError::NoSpace { needed, free });
+            }
         }
         (self.on_progress)(Progress { done_bytes: 0, total_bytes: needed });
         Ok(())

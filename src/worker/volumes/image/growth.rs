@@ -6,11 +6,12 @@ use std::path::Path;
 
 use rustix::fs::{major, statvfs};
 
-use super::sizing::{Disk, LEFT_TO_OTHERS, MOST_AHEAD, Space};
+use super::sizing::{Disk, MOST_AHEAD, Space};
 use super::{Device, Image};
 use crate::error::{VolumeError, failed};
 use crate::system::system;
 use crate::usage;
+use pannier_files::room::{self, Need};
 use pannier_model::Volume;
 
 /// A volume with more files is not measured, because its tasks wait for that when they start.
@@ -40,9 +41,14 @@ impl Image {
     /// [`VolumeError::NoRoom`] if the disk is too small for it.
     pub fn make_room(&self, bytes: u64) -> Result<(), VolumeError> {
         let Some(space) = self.space()? else { return Ok(()) };
-        let disk = self.disk()?;
-        self.check_room(disk, bytes.saturating_sub(space.free))?;
-        self.enlarge(space, space.size_for_data(disk, bytes))
+        self.ask_for_growth(bytes.saturating_sub(space.free))?;
+        self.enlarge(space, space.size_for_data(self.disk()?, bytes))
+    }
+
+    /// Asks the owner of the disk for what the image lacks of its usual free space. The keeper enlarges it, but can delete nothing.
+    pub fn ask_for_headroom(&self) -> Result<(), VolumeError> {
+        let Some(space) = self.space()? else { return Ok(()) };
+        self.ask_for_growth(space.growth_for_data(self.disk()?, 0))
     }
 
     /// Prepares for up to `bytes` of new data beside running tasks. An image never shrinks, and the data may be sparse, so it grows
@@ -53,7 +59,7 @@ impl Image {
     pub(crate) fn expect_data(&self, bytes: u64) -> Result<(), VolumeError> {
         let disk = self.disk()?;
         let free = system().available(&self.directory).map_err(failed("read", &self.directory))?;
-        self.check_room(disk, bytes.saturating_add(disk.headroom()).saturating_sub(free))?;
+        self.ask_for_growth(bytes.saturating_add(disk.headroom()).saturating_sub(free))?;
         self.make_room(bytes.min(MOST_AHEAD))
     }
 
@@ -66,9 +72,9 @@ impl Image {
         measured.inspect_err(|error| tracing::debug!(%error, "cannot measure the room of an image")).unwrap_or(true)
     }
 
-    pub(super) fn check_room(&self, disk: Disk, growth: u64) -> Result<(), VolumeError> {
-        if growth > disk.room() {
-            return Err(VolumeError::NoRoom { path: self.parent().to_owned(), needed: growth.saturating_add(LEFT_TO_OTHERS) });
+    pub(super) fn ask_for_growth(&self, growth: u64) -> Result<(), VolumeError> {
+        if growth > 0 && !Need::new(self.parent(), growth).free_up() && growth > self.disk()?.room() {
+            room::make(self.parent(), growth)?;
         }
         Ok(())
     }

@@ -83,7 +83,7 @@ impl Image {
     fn create_file(&self) -> Result<(), VolumeError> {
         make(self.parent())?;
         let disk = self.disk()?;
-        self.check_room(disk, disk.headroom())?;
+        self.ask_for_growth(disk.headroom())?;
         let _lock = self.lock()?;
         if self.exists() {
             return Ok(());

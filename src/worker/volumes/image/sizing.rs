@@ -1,5 +1,7 @@
 //! Decides how large an image should be. All sizes are in bytes.
 
+use pannier_files::room::floor_bytes;
+
 pub(super) const MIB: u64 = 1 << 20;
 
 /// An image keeps a tenth of its disk's free space free for itself, within these bounds.
@@ -17,8 +19,8 @@ const LEAST_FREE_METADATA: u64 = 64 * MIB;
 const FULL: u64 = 32 * MIB;
 const FULL_METADATA: u64 = 2 * MIB;
 
-/// An image leaves this much of its disk to others.
-pub(super) const LEFT_TO_OTHERS: u64 = 512 * MIB;
+/// An image holds what tasks write, so it may take the floor of its disk. It leaves this part of that to the other tasks.
+const PART_OF_FLOOR_LEFT: u64 = 4;
 
 /// Capacity that has no data yet leaves a tenth of the disk to others.
 const PART_LEFT_BY_CAPACITY: u64 = 10;
@@ -49,7 +51,7 @@ pub(super) struct Disk {
 impl Disk {
     /// By how much an image may grow.
     pub fn room(self) -> u64 {
-        whole_steps(self.free.saturating_sub(LEFT_TO_OTHERS))
+        whole_steps(self.free.saturating_sub(floor_bytes(self.size) / PART_OF_FLOOR_LEFT))
     }
 
     /// The free space of an idle image, and the size of a new one.
@@ -72,13 +74,18 @@ impl Space {
         self.free_metadata < FULL_METADATA
     }
 
-    /// The size that leaves the usual free space after `coming` more data.
+    /// The size that leaves the usual free space after `coming` more data, as far as the disk allows.
     pub fn size_for_data(self, disk: Disk, coming: u64) -> u64 {
+        self.size + self.growth_for_data(disk, coming).min(disk.room())
+    }
+
+    /// What the image lacks for that.
+    pub fn growth_for_data(self, disk: Disk, coming: u64) -> u64 {
         let wanted = coming.saturating_add(disk.headroom());
         let missing = wanted.saturating_sub(self.free);
         let for_data = if missing > disk.headroom() / 4 { missing } else { 0 };
         let for_metadata = if self.free_metadata < LEAST_FREE_METADATA { LEAST_FREE_METADATA } else { 0 };
-        self.size + whole_steps(for_data.max(for_metadata)).min(disk.room())
+        whole_steps(for_data.max(for_metadata))
     }
 
     /// The size for a writer that has recently added `written`, and may do so again.
@@ -143,6 +150,6 @@ mod tests {
     fn an_image_leaves_a_part_of_its_disk() {
         let disk = Disk { size: 20 * GIB, free: 5 * GIB };
         assert_eq!(space(GIB, 0).size_for_capacity(disk, u64::MAX, None), 4 * GIB);
-        assert_eq!(space(GIB, 0).size_for_data(disk, u64::MAX), 6 * GIB - LEFT_TO_OTHERS);
+        assert_eq!(space(GIB, 0).size_for_data(disk, u64::MAX), 6 * GIB - 256 * MIB);
     }
 }

@@ -225,6 +225,7 @@ fn rollout(deployment: &Deployment) -> Rollout {
         modified_at: Timestamp(deployment.modify_time),
         stage: deployment.progress.as_ref().and_then(|progress| StageState::from_name(&progress.state)),
         downloading: services(|group| group.downloading_nodes.is_some()),
+        without_room: BTreeMap::new(),
         incomplete: services(|group| group.unhealthy_allocs > 0 || group.placed_allocs < group.desired_total),
     }
 }

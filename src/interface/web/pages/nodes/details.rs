@@ -7,7 +7,9 @@ use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::pages::volumes;
 use pannier_model::{Allocation, Node};
+use pannier_util::byte_size::human_size;
 use pannier_wire::types::history::{History, Metric};
+use pannier_wire::types::stats::NodeDisk;
 use pannier_wire::types::volume::HostVolume;
 
 /// The attributes with the addresses of the ingress begin like this.
@@ -68,6 +70,20 @@ pub fn volumes(context: &PageContext, node: &Node, measured: &[HostVolume]) -> H
         components::table(&html! { th { "Volume" } th { "State" } th { "Used, or path" } }, &rows)
     };
     components::section("Volumes", "", &html! {}, &content)
+}
+
+pub fn disk(disk: &NodeDisk) -> Html {
+    let headings = html! { th { "Content" } th class="number" { "Size" } th { "When room is needed" } };
+    let rows = html! {
+        @for content in &disk.contents {
+            tr {
+                td { (content.kind) }
+                td class="number" { (human_size(content.bytes)) }
+                td class="quiet" { @if content.deleted_for_room { "deleted, the oldest first" } @else { "kept" } }
+            }
+        }
+    };
+    components::section(&format!("Disk at {}", disk.mountpoint), &disk.free_space(), &html! {}, &components::table(&headings, &rows))
 }
 
 pub fn addresses(node: &Node) -> Html {

@@ -1,6 +1,6 @@
 //! The page of a node: its resources, instances, volumes, addresses, events and attributes.
 
-use futures_util::future::join4;
+use futures_util::future::join5;
 use maud::{Html, html};
 
 use crate::action::{Action, field};
@@ -15,6 +15,7 @@ use pannier_model::maintenance::Maintenance;
 use pannier_model::{Eligibility, Node};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::history::GroupBy;
+use pannier_wire::types::stats::NodeDisk;
 use pannier_wire::types::volume::HostVolume;
 
 pub async fn render(context: &PageContext, id: &str) -> Option<Html> {
@@ -55,7 +56,7 @@ async fn summary(context: &PageContext, node: &Node, address: &str) -> Html {
     let volumes =
         async { if has_volumes { context.get_soon::<Vec<HostVolume>>(path).await.unwrap_or_else(|_| stored()) } else { Vec::new() } };
     let [past, present, each] = requests.each_ref().map(|request| usage::fetch(context, request));
-    let (past, present, each, volumes) = join4(past, present, each, volumes).await;
+    let (past, present, each, volumes, disks) = join5(past, present, each, volumes, disks(context, node)).await;
     let amounts = crate::pages::nodes::resources::amounts(&context.state, node, present.history.series.first());
     let figures = html! { div class="card cells" { @for amount in &amounts { (amount.figure()) } } };
     html! {
@@ -64,8 +65,17 @@ async fn summary(context: &PageContext, node: &Node, address: &str) -> Html {
         (crate::pages::nodes::details::instances(context, node, &each.history, address))
         (migrations::render(&context.state, node))
         div class="split" { (crate::pages::nodes::details::volumes(context, node, &volumes)) (crate::pages::nodes::details::addresses(node)) }
+        @for disk in &disks { (crate::pages::nodes::details::disk(disk)) }
         (crate::pages::nodes::details::drivers(node))
     }
+}
+
+/// Empty while the node is silent or still measures.
+async fn disks(context: &PageContext, node: &Node) -> Vec<NodeDisk> {
+    if nodes::is_silent(node) {
+        return Vec::new();
+    }
+    context.get_soon(&format!("/v1/client/disks?node_id={}", node.id)).await.unwrap_or_default()
 }
 
 fn facts(node: &Node) -> Html {

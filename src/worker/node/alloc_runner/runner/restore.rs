@@ -219,6 +219,7 @@ impl AllocRunner {
             ran_since: None,
             may_start: false,
             forget: false,
+            are_files_removed: false,
             journal_retry: None,
             health_due: None,
             is_suspended: false,

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 
 use super::node_meta;
 use crate::config::NodeConfig;
-use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES};
+use pannier_model::node::{KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES};
 use pannier_model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
 use pannier_runtime::driver::TaskDriver;
 use pannier_util::clock::Timestamp;
@@ -97,7 +97,7 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
 pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]) -> Node {
     let mut facts = Facts::default();
     driver::add(&mut facts, config, drivers);
-    storage::add_problem(&mut facts, config);
+    storage::add_left_files(&mut facts, config);
     add_local_access(&mut facts, config);
     let mut fresh = node.clone();
     if network::has_address_arrived(node, config) {
@@ -105,7 +105,7 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
         fresh.resources.networks = facts.resources.networks;
     }
     network::add_late_host_networks(&mut fresh.resources.networks, config);
-    let renewed = [DISK_PROBLEM, KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES];
+    let renewed = [KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES];
     fresh.attributes.retain(|name, _| !name.starts_with("driver.") && !renewed.contains(&&**name));
     fresh.attributes.extend(facts.attributes);
     network::note_late_addresses(&mut fresh, config);

@@ -9,7 +9,7 @@ use crate::allocations::unjournalled;
 use crate::config::NodeConfig;
 use crate::storage::kept_disks::KeptDisks;
 use pannier_model::MebiBytes;
-use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, UNCLAIMED_FILES};
+use pannier_model::node::{KEPT_DISKS, UNCLAIMED_FILES};
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let root = config.alloc_root();
@@ -24,7 +24,7 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let (total, free) = (disk.blocks() * disk.fragment_size(), disk.blocks_available() * disk.fragment_size());
     facts.set("unique.storage.bytestotal", &total);
     facts.set("unique.storage.bytesfree", &free);
-    add_problem(facts, config);
+    add_left_files(facts, config);
     if let Some(volume) = read("/proc/self/mounts").and_then(|mounts| device_of(&mounts, existing)) {
         facts.set("unique.storage.volume", &volume);
     }
@@ -45,11 +45,8 @@ pub fn grown(known: MebiBytes, config: &NodeConfig) -> MebiBytes {
     if now.0 > known.0 + known.0 / 10 { now } else { known }
 }
 
-/// Reports a disk that is nearly full, and the files that wait for an operator.
-pub fn add_problem(facts: &mut Facts, config: &NodeConfig) {
-    if pannier_files::room::is_low(&config.alloc_root()) {
-        facts.set(DISK_PROBLEM, "the disk is nearly full");
-    }
+/// Reports the files that wait for an operator.
+pub fn add_left_files(facts: &mut Facts, config: &NodeConfig) {
     let kept = KeptDisks::of(config).list();
     if !kept.is_empty() {
         facts.set(KEPT_DISKS, &kept.join(", "));

@@ -185,7 +185,7 @@ pub fn prune(shared: &Shared) {
 /// Deletes the oldest logs for the owner of the disk.
 pub fn make_room(shared: &Shared, need: &Need<'_>) {
     let size = shared.logs.archive.size();
-    if size == 0 || !need.is_worth_a_loss(size) {
+    if size == 0 {
         return;
     }
     let mut limit = size.saturating_sub(need.missing_bytes());

@@ -93,12 +93,20 @@ pub enum LogsError {
     Io(#[from] io::Error),
 }
 
+fn directory(config: &NodeConfig) -> PathBuf {
+    config.client_dir().join("logs")
+}
+
+pub(crate) fn archive_directory(config: &NodeConfig) -> PathBuf {
+    directory(config).join("archive")
+}
+
 impl LogState {
     pub fn open(config: &NodeConfig) -> Self {
-        let directory = config.client_dir().join("logs");
+        let directory = directory(config);
         let settings = std::fs::read(directory.join(SETTINGS)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         Self {
-            archive: Archive::open(directory.join("archive")),
+            archive: Archive::open(archive_directory(config)),
             directory,
             changes: Changes::new(config),
             archiver: Mutex::default(),

@@ -48,6 +48,10 @@ impl ResultArchive {
         Self { root: alloc_root.join("results"), size: Mutex::default(), recent_hour: AtomicI64::new(0), moving: Mutex::default() }
     }
 
+    pub fn directory(&self) -> &Path {
+        &self.root
+    }
+
     pub(super) fn exists(&self) -> bool {
         self.root.exists()
     }

@@ -37,9 +37,9 @@ use crate::alloc_runner::AllocView;
 use crate::output::retention;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
-use crate::storage::disk_watch;
 use pannier_files::removal::remove_tree;
 use pannier_files::room::Need;
+use pannier_files::space;
 use pannier_model::log_settings::is_archived;
 use pannier_model::run_result::NodeResult;
 use pannier_model::{AllocId, Job, TaskGroup, Text};
@@ -150,7 +150,7 @@ fn files_to_keep(shared: &Shared, id: AllocId, allocation: &Path) -> io::Result<
     if !files::has_entries(&directory)? && Sizes::load(allocation).is_ok_and(|sizes| !sizes.has_result_files()) {
         return Ok(KeptFiles::Empty);
     }
-    let bytes = OVERHEAD + disk_watch::used_bytes(vec![allocation.join(RESULT_DIR)]);
+    let bytes = OVERHEAD + space::used_bytes([allocation.join(RESULT_DIR).as_path()]);
     // Such a result would push out all others, and then be deleted itself.
     if bytes > size_limit(shared) {
         tracing::warn!(alloc = %id, bytes, "cannot keep result files: they are more than `result_archive_mb` allows");
@@ -165,7 +165,7 @@ fn size_limit(shared: &Shared) -> u64 {
 
 /// Deletes the oldest results for the owner of the disk. Blocks.
 pub fn make_room(shared: &Shared, need: &Need<'_>) -> io::Result<()> {
-    if !shared.results.exists() || !need.is_worth_a_loss(shared.results.size()?) {
+    if !shared.results.exists() {
         return Ok(());
     }
     shared.results.shrink(|_| !need.is_met())

@@ -21,7 +21,7 @@ pub(super) fn guard(
     progress: &Progress,
     save: impl FnOnce() -> Result<(), WorkError>,
 ) -> Result<(), WorkError> {
-    if room::make(directory, 0).is_err() {
+    if room::is_low(directory) {
         return Err(WorkError::NoRoom);
     }
     let before = content(repository);
@@ -29,7 +29,7 @@ pub(super) fn guard(
         let (running, ended) = mpsc::channel::<()>();
         let watcher = scope.spawn(move || {
             while ended.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout) {
-                if room::make(directory, 0).is_err() {
+                if room::is_low(directory) {
                     progress.cancel();
                     return true;
                 }

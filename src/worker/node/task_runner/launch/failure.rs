@@ -28,7 +28,9 @@ impl From<StartError> for LaunchFailure {
     fn from(error: StartError) -> Self {
         match error {
             StartError::Permanent(problem) => Self::permanent(FailureKind::Driver, problem),
-            StartError::Transient(problem) | StartError::Unreachable(problem) => Self::transient(FailureKind::Driver, problem),
+            StartError::Transient(problem) | StartError::Unreachable(problem) | StartError::NoRoom(problem, _) => {
+                Self::transient(FailureKind::Driver, problem)
+            }
         }
     }
 }

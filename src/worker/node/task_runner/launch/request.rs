@@ -41,7 +41,7 @@ impl LaunchRequest {
     pub(in crate::task_runner) fn preparation_failure(&self, error: StartError) -> LaunchFailure {
         let is_repeated = self.task().is_ok_and(Task::has_pull_policy) && !self.assignment.job.job_type.is_batch();
         match error {
-            StartError::Transient(problem) | StartError::Unreachable(problem) if is_repeated => {
+            StartError::Transient(problem) | StartError::Unreachable(problem) | StartError::NoRoom(problem, _) if is_repeated => {
                 LaunchFailure::transient(FailureKind::Preparation, problem)
             }
             other => other.into(),

@@ -7,22 +7,20 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::run::Failure;
 use crate::protection::guest_guard::GuestGuard;
 use crate::volumes::Context;
+use pannier_files::room::{self, Need};
 use pannier_runtime::machine::backup::{Mirror, UndoStep, VolumeDisk};
 use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
 use pannier_util::random::random_u128;
 
-const POLL: Duration = Duration::from_millis(200);
-
-/// More than a copy writes between two polls. QEMU pauses a guest whose own write finds no room.
-const MIN_RESERVE_BYTES: u64 = 512 << 20;
+/// A copy writes less than the floor of its disk in this time. QEMU pauses a guest whose own write finds no room.
+const POLL: Duration = Duration::from_millis(100);
 
 /// QEMU does not answer while another backup has frozen it.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -58,12 +56,9 @@ impl DiskCopy {
         let emptied = file.try_clone()?;
         blocking::run(move || emptied.set_len(0)).await??;
         let needed = disk.file.metadata()?.blocks() * 512;
-        let free = self.free_bytes()?;
-        // Other copies and the guests may fill the same disk meanwhile.
-        let reserve = (free / 8).max(MIN_RESERVE_BYTES);
         let no_room =
             || Failure::from(format!("the node's data directory has no room for a copy of {} MiB: free some space", needed >> 20));
-        if needed + reserve > free {
+        if !Need::new(&self.path, needed).free_up() {
             return Err(no_room());
         }
         let no_pause = pausing.lock().await;
@@ -77,16 +72,12 @@ impl DiskCopy {
                 Err(error) if is_silence(&error) && answered_at.elapsed() < SILENCE_TIMEOUT => {}
                 Err(error) => return Err(error.into()),
             }
-            if self.free_bytes()? < reserve {
+            // Other copies and the guests may fill the same disk meanwhile.
+            if !room::keep_floor(&self.path) {
                 return Err(no_room());
             }
             sleep(POLL).await;
         }
-    }
-
-    fn free_bytes(&self) -> io::Result<u64> {
-        let disk = statvfs(self.path.as_path())?;
-        Ok(disk.blocks_available().saturating_mul(disk.fragment_size()))
     }
 }
 

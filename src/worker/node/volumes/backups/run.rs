@@ -17,6 +17,7 @@ use crate::machine::host::BackupWorker;
 use crate::protection::backup_worker::{MISSING_REPOSITORY, Thaw, WorkerOrder, too_long};
 use crate::volumes::standby::images::BACKUP;
 use crate::volumes::{Context, WorkReceiver, on_disk};
+use pannier_files::room::Need;
 use pannier_model::backup_policy::{BackupSecrets, BackupTarget, Consistency};
 use pannier_model::backup_worker::{Expectation, RepositoryAccess, SaveTask, WorkerEvent, WorkerRequest, WorkerTask};
 use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupProgress, BackupReport, BackupStep, BackupTask, RunStatus};
@@ -376,7 +377,13 @@ impl Run {
             let mut worker = self.start(task).await?;
             loop {
                 match receive(&mut *worker).await? {
-                    WorkerEvent::Progress(next) => _ = progress.send_replace(next),
+                    WorkerEvent::Progress(next) => {
+                        if next.step == BackupStep::Restoring {
+                            // A restore is not refused for the floor: it may be the way out of a full disk, and its files may be sparse.
+                            Need::new(self.context.store.root(), next.total_bytes.saturating_sub(next.bytes)).free_up();
+                        }
+                        progress.send_replace(next);
+                    }
                     WorkerEvent::Ended(outcome) => return Ok::<_, Failure>(*outcome),
                     WorkerEvent::ReadyToPause | WorkerEvent::Resumed => {}
                 }

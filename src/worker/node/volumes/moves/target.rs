@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{Context, REPORT_INTERVAL, WorkReceiver, WriteLock, on_disk, repeat, report, until, until_handed_over};
 use crate::storage::transfer::{self, DataStream};
+use pannier_files::room;
 use pannier_model::VolumeId;
 use pannier_model::volume_move::{MoveEvent, MovePhase, MoveProgress, PassRequest, VolumeMove};
 use pannier_util::errors::OrLog as _;
@@ -171,7 +172,9 @@ impl Target<'_> {
                     progress.total_bytes = (before + after).saturating_add(now.total_bytes);
                 });
             });
-            match transfer::receive(stream, staging, Rules::EVERYTHING, on_progress).await {
+            // An image is a file system of its own, which has no floor.
+            let rules = Rules { leaves_floor: !into_image, ..Rules::EVERYTHING };
+            match transfer::receive(stream, staging.clone(), rules, on_progress).await {
                 Ok(received) => {
                     tracing::info!(%volume, is_last, written_bytes = received.written_bytes, "received a pass over a moving volume");
                     self.progress.send_modify(|progress| progress.skipped += received.skipped);
@@ -191,10 +194,10 @@ impl Target<'_> {
                     on_disk(move || image.make_room(needed)).await?;
                 }
                 // The volume returns, and its own earlier state takes the room.
-                Err(error @ CopyError::NoSpace { .. }) if !into_image => {
+                Err(CopyError::NoSpace { needed, .. }) if !into_image => {
                     let (store, successor) = (self.context.store.clone(), self.row.volumes[position].source_copy);
                     if !on_disk(move || store.stage_predecessor(volume, successor, number)).await? {
-                        return Err(error.to_string());
+                        room::make(&staging, needed).map_err(|refusal| format!("{refusal}, or choose another node"))?;
                     }
                 }
                 Err(error) => return Err(error.to_string()),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub struct Images {
     /// For each namespace, the stay during which the servers have last answered.
     checked_stays: Mutex<BTreeMap<String, u64>>,
     tasks: TaskSet,
-    _registration: Option<Registration>,
+    _registrations: Vec<Registration>,
 }
 
 impl fmt::Debug for Images {
@@ -72,11 +72,8 @@ impl Images {
     pub fn new(place: StorePlace, options: DockerOptions) -> Arc<Self> {
         let blobs = Blobs::new(place.images.join("blobs"), options.shared_layers_mb.saturating_mul(1 << 20));
         blobs.serve_store(place.images.clone());
-        let register = |images: Weak<Self>, directory| {
-            room::register(Kind::UnusedImages, directory, move |need| images.upgrade().map_or(Ok(()), |images| images.make_room(need)))
-        };
         Arc::new_cyclic(|images| Self {
-            _registration: options.gc.image.then(|| register(Weak::clone(images), place.images.clone())),
+            _registrations: if options.gc.image { register(images, &place.images) } else { Vec::new() },
             place,
             options,
             store: OnceCell::new(),
@@ -244,9 +241,20 @@ impl Images {
         store.remove_unused(&kept, keep_for).await
     }
 
+    /// The store, if it has ever had an image. It may not be open yet, because containers outlive the agent. Blocks.
+    fn existing_store(self: &Arc<Self>) -> Option<&Arc<ImageStore>> {
+        if self.store.initialized() || !ImageStore::has_layers(&self.place.images) {
+            return self.store.get();
+        }
+        room::block_on(self.store())?.inspect_err(|error| tracing::debug!(%error, "cannot open the images to make room")).ok()
+    }
+
+    fn unused_layers(&self, store: &ImageStore) -> Vec<PathBuf> {
+        self.irreplaceable(store).map(|kept| store.unused_layers(&kept)).unwrap_or_default()
+    }
+
     /// The images of stopped containers go last. Blocks.
-    fn make_room(&self, need: &Need<'_>) -> io::Result<()> {
-        let Some(store) = self.store.get() else { return Ok(()) };
+    fn make_room(&self, store: &ImageStore, need: &Need<'_>) -> io::Result<()> {
         let irreplaceable = self.irreplaceable(store)?;
         for kept in [&irreplaceable | &self.of_stopped_containers(), irreplaceable] {
             let removed = store.make_room(&kept, need)?;
@@ -256,6 +264,31 @@ impl Images {
         }
         Ok(())
     }
+}
+
+/// Tells the owner of the disk what it can delete.
+fn register(images: &Weak<Images>, directory: &Path) -> Vec<Registration> {
+    type Parts = fn(&Images, &ImageStore) -> Vec<PathBuf>;
+    type Shrink = fn(&Images, &ImageStore, &Need<'_>) -> io::Result<()>;
+    let add = |kind: Kind, parts: Parts, shrink: Shrink| {
+        let listed = Weak::clone(images);
+        let shrunk = Weak::clone(images);
+        room::register_parts(
+            kind,
+            directory.to_owned(),
+            move || with_store(&listed, parts).unwrap_or_default(),
+            move |need| with_store(&shrunk, |images, store| shrink(images, store, need)).unwrap_or(Ok(())),
+        )
+    };
+    vec![
+        add(Kind::UnusedImages, Images::unused_layers, Images::make_room),
+        add(Kind::UnfinishedDownloads, |_, store| store.unfinished_files(), |_, store, need| store.remove_unfinished(need)),
+    ]
+}
+
+fn with_store<T>(images: &Weak<Images>, work: impl FnOnce(&Images, &ImageStore) -> T) -> Option<T> {
+    let images = images.upgrade()?;
+    Some(work(&images, images.existing_store()?))
 }
 
 /// Removes unused images periodically. Ends when `images` is dropped.

@@ -262,7 +262,9 @@ fn lineage(context: &TaskContext, role: &str) -> String {
 }
 
 fn start_error(error: ImageError) -> StartError {
-    if error.is_unreachable() {
+    if let Some(refusal) = error.refusal() {
+        StartError::NoRoom(error.to_string(), refusal.clone())
+    } else if error.is_unreachable() {
         StartError::Unreachable(error.to_string())
     } else if error.is_temporary() {
         StartError::Transient(error.to_string())

@@ -80,7 +80,7 @@ pub(super) struct Transfers<'a> {
 impl PullError {
     pub fn is_lack_of_room(&self) -> bool {
         match self {
-            Self::Disk(VolumeError::NoRoom { .. }) => true,
+            Self::Disk(VolumeError::NoRoom(_)) => true,
             Self::Disk(VolumeError::Io { source, .. }) => source.kind() == io::ErrorKind::StorageFull,
             Self::Rejected(message) | Self::Disk(VolumeError::Program { message, .. }) => message.contains(NO_SPACE),
             _ => false,
