@@ -21,7 +21,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::btrfs;
@@ -103,13 +103,6 @@ impl Store {
     /// The volumes that have an image.
     pub fn images(&self) -> Vec<VolumeId> {
         names(&self.root.join(IMAGES)).iter().filter_map(|name| name.strip_suffix(".btrfs")?.parse().ok()).collect()
-    }
-
-    /// The bytes that images take of the file system that has `path`.
-    pub fn image_bytes_on(&self, path: &Path) -> u64 {
-        let Ok(disk) = fs::metadata(path) else { return 0 };
-        let files = self.images().into_iter().filter_map(|id| fs::metadata(self.image(id).file()).ok());
-        files.filter(|file| file.dev() == disk.dev()).map(|file| file.len()).sum()
     }
 
     pub(crate) fn make_image(&self, id: VolumeId) -> Result<(), VolumeError> {

@@ -111,7 +111,6 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
     network::note_late_addresses(&mut fresh, config);
     network::refresh_public_ipv6(&mut fresh, config);
     fresh.drivers = facts.drivers;
-    fresh.resources.disk = storage::grown(node.resources.disk, config);
     device::refresh(&mut fresh.resources.devices, config);
     fresh.meta = node_meta::effective(config);
     fresh

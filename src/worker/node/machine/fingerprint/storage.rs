@@ -8,6 +8,7 @@ use super::{Facts, read};
 use crate::allocations::unjournalled;
 use crate::config::NodeConfig;
 use crate::storage::kept_disks::KeptDisks;
+use pannier_files::room::floor_bytes;
 use pannier_model::MebiBytes;
 use pannier_model::node::{KEPT_DISKS, UNCLAIMED_FILES};
 
@@ -28,21 +29,8 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     if let Some(volume) = read("/proc/self/mounts").and_then(|mounts| device_of(&mounts, existing)) {
         facts.set("unique.storage.volume", &volume);
     }
-    facts.resources.disk = offered(config, existing, free);
-}
-
-fn offered(config: &NodeConfig, path: &Path, free_bytes: u64) -> MebiBytes {
-    // An image takes the capacity of its volume in advance. The scheduler subtracts that capacity too, and it must count only once.
-    config.disk_total.unwrap_or_else(|| MebiBytes((free_bytes + config.volume_store().image_bytes_on(path)) >> 20))
-}
-
-/// The node offers more than `known` after somebody has made room. It never offers less, because its tasks fill what they have reserved.
-pub fn grown(known: MebiBytes, config: &NodeConfig) -> MebiBytes {
-    let root = config.alloc_root();
-    let Ok(disk) = statvfs(&root) else { return known };
-    let now = offered(config, &root, disk.blocks_available() * disk.fragment_size());
-    // Each change is a write of the cluster.
-    if now.0 > known.0 + known.0 / 10 { now } else { known }
+    // The free space would count twice what tasks have reserved and written, and would lack what gives way.
+    facts.resources.disk = config.disk_total.unwrap_or(MebiBytes((total - floor_bytes(total)) >> 20));
 }
 
 /// Reports the files that wait for an operator.
