@@ -26,7 +26,7 @@ IMAGE_BYTES = 150_000_000
 INPUT_BYTES = 10_000_000
 RUNS_PER_SWEEP = 10
 
-# It prints 100 kB, and keeps 10 MB of temporary files.
+# It prints 100 kB a second, and keeps 10 MB of temporary files.
 TILL = "head -c 10000000 /dev/urandom >/local/cache || exit 1; while :; do head -c 75000 /dev/urandom | base64; sleep 1; done"
 # It prints 500 kB a second, and replaces a synced file of 20 MB in its volume. A failed write ends it.
 WRITER = (

@@ -123,6 +123,70 @@ fn ended_allocations_make_room_before_results_and_keep_theirs() {
     assert!(directory_of(&agent, "till").exists());
 }
 
+/// Runs jobs that each leave a result of 20 MiB. Returns their allocations.
+fn leave_results(agent: &TestAgent, count: usize) -> Vec<String> {
+    let writer = Script { task: "resources {\n cpu = 20\n memory = 128\n }", ..SMALL };
+    let run = |number: usize| {
+        let job = format!("sum-{number}");
+        writer.output(agent, &job, "busybox dd if=/dev/urandom of=/alloc/data/answer bs=1M count=20");
+        agent.allocations(&job)[0]["ID"].as_str().unwrap().to_owned()
+    };
+    (0..count).map(run).collect()
+}
+
+fn has_result(agent: &TestAgent, allocation: &str) -> bool {
+    agent.cli(&["alloc", "fs", "-stat", allocation, "alloc/data/answer"]).status.success()
+}
+
+#[test]
+fn a_small_shortage_costs_few_results_where_deleted_files_are_freed_later() {
+    if !can_run(&["busybox", "mkfs.btrfs"]) {
+        return;
+    }
+    let agent = agent_with("disk_total_mb = 4096");
+    let disk = SmallDisk::btrfs(&agent.data_dir(), &agent.dir.path().join("disk.img"));
+    let agent = start(agent);
+    let results = leave_results(&agent, 4);
+
+    // The floor is 51 MiB.
+    disk.leave_mib(45);
+    agent.wait("the oldest result to go", || !has_result(&agent, &results[0]));
+    agent.wait("the floor", || !pannier_files::room::is_low(&agent.data_dir()));
+    assert!(has_result(&agent, &results[2]) && has_result(&agent, &results[3]));
+}
+
+#[test]
+fn results_stay_if_their_room_would_not_restore_the_floor() {
+    if !can_run(&["busybox"]) {
+        return;
+    }
+    let (agent, disk) = agent_on_small_disk();
+    let results = leave_results(&agent, 1);
+    disk.leave_mib(2);
+    agent.wait("the condition", || disk_condition(&agent).is_some_and(|condition| condition.to_string().contains("of results")));
+    assert!(has_result(&agent, &results[0]));
+}
+
+#[test]
+fn an_upload_that_cannot_fit_costs_no_results() {
+    if !can_run(&["busybox", "curl"]) {
+        return;
+    }
+    let (agent, disk) = agent_on_small_disk();
+    let results = leave_results(&agent, 1);
+    disk.leave_mib(32);
+    let input = agent.dir.path().join("input");
+    fs::write(&input, vec![1; 40 << 20]).unwrap();
+    let refused = agent.cli(&["batch", "run", "-image", "example/shell:1", "-input", input.to_str().unwrap(), "--", "true", ":::", "a"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("has no room for 40.0 MiB"), "{refused:?}");
+    // Without a length, only the end of the disk shows that it does not fit.
+    let address = format!("{}/v1/inputs", agent.address());
+    let chunked = ["--silent", "--noproxy", "*", "--header", "Transfer-Encoding: chunked", "--upload-file"];
+    let refused = std::process::Command::new("curl").args(chunked).arg(&input).arg(address).output().unwrap();
+    assert!(String::from_utf8_lossy(&refused.stdout).contains("has no room for"), "{refused:?}");
+    assert!(has_result(&agent, &results[0]));
+}
+
 #[test]
 fn the_files_of_a_stopped_container_are_not_deleted_for_room() {
     if !can_run(&["busybox"]) {
@@ -167,8 +231,8 @@ fn the_inputs_of_succeeded_runs_make_room_and_those_of_failed_ones_stay() {
         return;
     }
     let (agent, disk) = agent_on_small_disk();
-    // A server leaves 128 MiB to its log. Two inputs fit beside the floor, with their copies on the node.
-    disk.leave_mib(240);
+    // Two inputs fit beside the floor, with their copies on the node.
+    disk.leave_mib(120);
     let run_with_input = |number: u8, command: &str| {
         let input = agent.dir.path().join("input");
         fs::write(&input, vec![number; 20 << 20]).unwrap();
@@ -196,6 +260,19 @@ fn the_inputs_of_succeeded_runs_make_room_and_those_of_failed_ones_stay() {
         assert!(output.status.success(), "run {number}: {output:?}");
     }
     assert!(of_failed_run.exists());
+}
+
+#[test]
+fn a_node_that_starts_on_a_full_disk_offers_its_whole_size() {
+    if !can_run(&["busybox"]) {
+        return;
+    }
+    let agent = agent_with("");
+    let disk = SmallDisk::of_mib(&agent.data_dir(), 512);
+    disk.leave_mib(120);
+    let agent = start(agent);
+    // The default `ephemeral_disk` has 300 MiB.
+    assert_eq!(SMALL.output(&agent, "placed", "echo up"), "up\n");
 }
 
 #[test]

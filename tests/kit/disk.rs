@@ -70,6 +70,13 @@ impl SmallDisk {
         filler
     }
 
+    /// A Btrfs file system of 1 GiB in the file `image`. It counts deleted files as free only after its next commit.
+    pub fn btrfs(path: &Path, image: &Path) -> Self {
+        File::create(image).and_then(|file| file.set_len(1 << 30)).expect("the image is made");
+        must(Command::new("mkfs.btrfs").arg("-q").arg(image));
+        Self(Mount::new("btrfs", image, path, "loop"))
+    }
+
     pub fn with_inodes(path: &Path, count: u32) -> Self {
         Self(Mount::tmpfs(path, &format!("size=128m,nr_inodes={count},mode=0700")))
     }

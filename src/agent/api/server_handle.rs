@@ -187,8 +187,13 @@ impl ServerHandle for LocalServer {
         self.server.list_runs(query).boxed()
     }
 
-    fn store_input(&self, namespace: Text, content: BoxStream<'static, std::io::Result<Bytes>>) -> PendingResult<'_, InputFile> {
-        self.server.store_input(namespace, content).boxed()
+    fn store_input(
+        &self,
+        namespace: Text,
+        announced: u64,
+        content: BoxStream<'static, std::io::Result<Bytes>>,
+    ) -> PendingResult<'_, InputFile> {
+        self.server.store_input(namespace, announced, content).boxed()
     }
 
     fn write_project<'a>(&'a self, key: &'a JobKey, writes: Writes) -> PendingResult<'a, Vec<(Text, Registered)>> {

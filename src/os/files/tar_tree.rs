@@ -7,6 +7,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
+use pannier_util::errors::root_cause;
+
 /// File times advance in steps of up to 10 ms. After this pause, each further write changes the time of its file.
 const TIME_STEP: Duration = Duration::from_millis(20);
 
@@ -86,7 +88,7 @@ pub fn read(input: &mut dyn Read, directory: &Path, keeps_owners: bool) -> io::R
             directories.push((directory.to_owned(), header.mode()?));
         } else if matches!(header.entry_type(), tar::EntryType::Fifo | tar::EntryType::Char | tar::EntryType::Block) {
             // It would become an ordinary file.
-        } else if !entry.unpack_in(directory).map_err(|error| io::Error::other(format!("{name:?}: {error}")))? {
+        } else if !entry.unpack_in(directory).map_err(|error| io::Error::other(format!("{name:?}: {}", root_cause(&error))))? {
             return Err(io::Error::other(format!("{name:?} leads out of the directory")));
         } else if header.entry_type().is_dir() && !keeps_owners && name.is_relative() {
             // Without root, a directory must be writable until it has its files.

@@ -132,14 +132,15 @@ impl Fetcher {
     pub async fn place(&self, downloaded: Downloaded) -> Result<(), ArtifactError> {
         let Some(Staged { placement, input, scratch: _scratch, .. }) = downloaded.content else { return Ok(()) };
         let placed = async {
-            make_room(&self.placer, &placement, &input).await?;
+            make_room(&self.placer, &placement, &input, placement.root.parent().unwrap_or(&placement.root)).await?;
             place(&self.placer, &placement, input).await
         };
         Box::pin(placed).await.map_err(|problem| ArtifactError { artifact: downloaded.shown, problem })
     }
 
-    /// Unpacks a user's tar archive, compressed or not, with the limits of artifacts. It may always have `min_entries`.
-    pub async fn unpack_tar(&self, archive: File, destination: &Destination, min_entries: u64) -> Result<(), String> {
+    /// Unpacks a user's tar archive, compressed or not, with the limits of artifacts. It may always have `min_entries`. It asks for
+    /// room on the file system of `disk`.
+    pub async fn unpack_tar(&self, archive: File, destination: &Destination, min_entries: u64, disk: &Path) -> Result<(), String> {
         let placement = Placement {
             root: destination.root.clone(),
             destination: destination.path.clone(),
@@ -151,7 +152,9 @@ impl Fetcher {
             max_entries: self.options.decompression_file_count_limit.max(min_entries),
             only_measures: false,
         };
-        place(&self.placer, &placement, Input::File(archive)).await.map_err(|problem| problem.to_string())
+        let input = Input::File(archive);
+        make_room(&self.placer, &placement, &input, disk).await.map_err(|problem| problem.to_string())?;
+        place(&self.placer, &placement, input).await.map_err(|problem| problem.to_string())
     }
 
     async fn stage(&self, request: &Request, plan: &Plan, progress: &(dyn Fn(u64) + Sync)) -> Result<Option<Staged>, Problem> {

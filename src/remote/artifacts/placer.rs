@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use tokio::process::Command;
@@ -35,11 +35,10 @@ fn path_of(file: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
-/// Asks the owner of the disk for the room that [`place`] will take.
-pub async fn make_room(program: &[OsString], placement: &Placement, input: &Input) -> Result<(), Problem> {
+/// Asks the owner of the disk for the room that [`place`] will take. `path` is on that disk, outside of the allocation's directory: there,
+/// the kernel would report its quota as the disk.
+pub async fn make_room(program: &[OsString], placement: &Placement, input: &Input, path: &Path) -> Result<(), Problem> {
     let failed = |error: io::Error| Problem::Place(error.to_string());
-    // Inside the allocation's directory, the kernel would report its quota as the disk.
-    let path = placement.root.parent().unwrap_or(&placement.root);
     let size = match placement.content {
         Content::File | Content::Tree => {
             let (Input::File(stored) | Input::Directory(stored)) = input;

@@ -213,12 +213,12 @@ async fn receive(
 
 /// Content without a digest starts over after a refusal. It then asks for twice what has arrived, so that the next attempt gets further.
 async fn make_room(part: &mut Part, bytes: u64, expected: &Expected) -> Result<(), DownloadError> {
-    let Err(refusal) = room::make(part.path(), bytes) else { return Ok(()) };
+    let Err(refusal) = room::make_for_piece(part.path(), bytes) else { return Ok(()) };
     part.flush().await?;
     if expected.digest.is_none() {
         let wanted = 2 * (part.length() + bytes);
         part.restart().await?;
-        room::make(part.path(), wanted)?;
+        room::make_for_piece(part.path(), wanted)?;
     }
     Err(refusal.into())
 }

@@ -1,7 +1,5 @@
 //! Adds an image to the store, for layers from any source.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use tokio::sync::SetOnce;
@@ -55,7 +53,7 @@ pub async fn install<L: Layer + Sync>(
     }
     let ids = LayerId::chain(&digests);
     let claims: Vec<Claim> = ids.iter().map(|id| store.layers.claim(id)).collect();
-    store.layers.release_refused(Duration::ZERO);
+    store.layers.resume_refused(&claims);
     let done: Vec<SetOnce<()>> = ids.iter().map(|_| SetOnce::new()).collect();
     let chain = Chain { store, namespace, previous, digests, ids, claims, done };
     let added = try_join_all(layers.iter().enumerate().map(|(index, layer)| chain.add(index, layer))).await;

@@ -28,11 +28,18 @@ use pannier_util::hashed_files::PartialFile;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Server {
-    /// Stores an input file on a majority of the servers. Storing it again only extends its life.
-    pub async fn store_input(&self, namespace: Text, content: BoxStream<'static, io::Result<Bytes>>) -> Result<InputFile, ServerError> {
+    /// Stores an input file on a majority of the servers. Storing it again only extends its life. `announced` is the size that
+    /// the client has named, or 0.
+    pub async fn store_input(
+        &self,
+        namespace: Text,
+        announced: u64,
+        content: BoxStream<'static, io::Result<Bytes>>,
+    ) -> Result<InputFile, ServerError> {
         if !self.store().load().has_namespace(&namespace) {
             return Err(invalid(format!("namespace {namespace:?} does not exist")));
         }
+        self.make_room_for_files(announced).map_err(FileError::from)?;
         let partial = self.receive_input(content).await?;
         self.room_for_input(&namespace, partial.content())?;
         // Keeps the removal of an earlier upload of this content from taking the new file.

@@ -22,11 +22,11 @@ use pannier_files::room::{self, Refusal};
 use pannier_rpc::node_link::path;
 use pannier_rpc::{Body, Channel, Inbound, RpcError};
 use pannier_transfer::{MAX_REQUEST_BYTES, TransferError};
-use pannier_util::byte_size::human_size;
 use pannier_util::file_id::{FileId, HashedFile};
 use pannier_util::hashed_files::PartialFile;
 
-/// The log cannot ask for room before it writes. So each file also asks for the room into which the log grows between two snapshots.
+/// The log cannot ask for room before it writes. So an optional copy also asks for the room into which the log grows between two
+/// snapshots.
 pub(crate) const LOG_GROWTH_BYTES: u64 = 128 << 20;
 
 /// How long a server may take to say whether it has a file.
@@ -42,7 +42,7 @@ const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 pub(crate) enum FileError {
     #[error("{0}")]
     Disk(#[from] io::Error),
-    #[error("{0}; that size includes {growth} for the growth of the server's log", growth = human_size(LOG_GROWTH_BYTES))]
+    #[error("{0}")]
     NoRoom(#[from] Refusal),
     #[error("{0}")]
     Call(#[from] RpcError),
@@ -63,8 +63,8 @@ impl From<FileError> for ServerError {
 impl Server {
     /// Returns when the content is durable on a majority of the voters.
     pub(crate) async fn store_file(&self, content: Bytes) -> Result<HashedFile, FileError> {
-        let partial = self.files.begin().await?;
-        let partial = self.append_piece(partial, content).await?;
+        self.make_room_for_files(content.len() as u64)?;
+        let partial = self.files.begin().await?.append(content).await?;
         self.replicate_file(partial).await
     }
 
@@ -102,11 +102,11 @@ impl Server {
     }
 
     pub(crate) fn make_room_for_files(&self, bytes: u64) -> Result<(), Refusal> {
-        room::make(self.files.directory(), bytes.saturating_add(LOG_GROWTH_BYTES))
+        room::make(self.files.directory(), bytes)
     }
 
     async fn append_piece(&self, partial: PartialFile, piece: Bytes) -> Result<PartialFile, FileError> {
-        self.make_room_for_files(piece.len() as u64)?;
+        room::make_for_piece(self.files.directory(), piece.len() as u64)?;
         Ok(partial.append(piece).await?)
     }
 

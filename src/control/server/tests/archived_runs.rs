@@ -109,7 +109,7 @@ async fn an_input_is_stored_whole_and_only_for_its_namespace() {
     let lone = Lone::start().await;
     let server = &lone.server;
     let upload =
-        |last: io::Result<Bytes>| Box::pin(server.store_input("default".into(), stream::iter([Ok(Bytes::from("ab")), last]).boxed()));
+        |last: io::Result<Bytes>| Box::pin(server.store_input("default".into(), 0, stream::iter([Ok(Bytes::from("ab")), last]).boxed()));
     assert!(upload(Err(io::Error::other("reset"))).await.is_err());
     assert_eq!(std::fs::read_dir(server.files.directory()).unwrap().count(), 0);
 

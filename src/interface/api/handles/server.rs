@@ -147,7 +147,12 @@ pub trait ServerHandle: Send + Sync + 'static {
     }
 
     /// When it succeeds, the file is on the disks of a quorum.
-    fn store_input(&self, namespace: Text, content: BoxStream<'static, std::io::Result<Bytes>>) -> PendingResult<'_, InputFile> {
+    fn store_input(
+        &self,
+        namespace: Text,
+        announced: u64,
+        content: BoxStream<'static, std::io::Result<Bytes>>,
+    ) -> PendingResult<'_, InputFile> {
         refuse()
     }
 

@@ -25,7 +25,7 @@ async fn upload(call: Call) -> HandlerResult {
     check_announced_size(&call.headers)?;
     let body = std::mem::take(&mut *lock(&call.stream));
     let (content, received) = counted(body);
-    let stored = call.api.server.store_input(namespace, content).await;
+    let stored = call.api.server.store_input(namespace, announced_size(&call.headers), content).await;
     // The server stops reading above the limit, but its error does not tell this cause from others.
     check_size(received.load(Ordering::Relaxed))?;
     let file = stored?;
@@ -45,8 +45,12 @@ fn counted(body: Body) -> (BoxStream<'static, io::Result<Bytes>>, Arc<AtomicU64>
 
 /// Refuses an upload by its `Content-Length`, before a byte of it is read.
 pub fn check_announced_size(headers: &HeaderMap) -> Result<(), ApiError> {
-    let announced = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    check_size(announced.unwrap_or(0))
+    check_size(announced_size(headers))
+}
+
+/// 0 if there is none.
+fn announced_size(headers: &HeaderMap) -> u64 {
+    headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
 }
 
 fn check_size(bytes: u64) -> Result<(), ApiError> {

@@ -1,10 +1,12 @@
 //! The free space of a file system, and the floor that stays free for the tasks.
 
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::sys::statvfs::statvfs;
+use nix::unistd::syncfs;
 
 use super::Need;
 
@@ -15,8 +17,8 @@ const MAX_FLOOR_INODES: u64 = 50_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Disk {
-    /// Some types of file system report no ID, so the size is a part of the identity.
-    pub id: u64,
+    /// The lower half of the file system's ID: Btrfs puts the subvolume into the upper one. Where it is 0, the size is the identity.
+    pub id: u32,
     pub total_bytes: u64,
     pub used_bytes: u64,
     /// Without the bytes that are reserved for root.
@@ -39,6 +41,11 @@ pub(super) fn mount_point(path: &Path) -> PathBuf {
     existing.ancestors().take_while(|ancestor| device_of(ancestor) == device).last().unwrap_or(&existing).to_owned()
 }
 
+/// Waits until the file system of `path` counts deleted files as free. Btrfs, XFS and ZFS free them later.
+pub(super) fn settle(path: &Path) -> io::Result<()> {
+    Ok(syncfs(File::open(mount_point(path))?)?)
+}
+
 impl Disk {
     #[allow(clippy::useless_conversion)] // The types differ between architectures.
     pub fn of(path: &Path) -> io::Result<Self> {
@@ -48,7 +55,7 @@ impl Disk {
         };
         let bytes = |blocks| u64::from(blocks).saturating_mul(u64::from(found.fragment_size()));
         Ok(Self {
-            id: u64::from(found.filesystem_id()),
+            id: found.filesystem_id() as u32,
             total_bytes: bytes(found.blocks()),
             used_bytes: bytes(found.blocks().saturating_sub(found.blocks_free())),
             free_bytes: bytes(found.blocks_available()),

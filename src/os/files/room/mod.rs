@@ -22,7 +22,7 @@ pub use self::contents::{Contents, measure, spare_bytes};
 use self::disk::Disk;
 pub use self::disk::floor_bytes;
 pub use self::refusal::{Refusal, is_any_refused, problem};
-pub use self::stores::{Registration, block_on, register, register_parts};
+pub use self::stores::{Budget, Registration, block_on, register, register_parts};
 use pannier_util::blocking;
 
 /// A download gives way after this time without progress. So a disk that stays full does not make it start over again and again.
@@ -104,7 +104,11 @@ impl<'a> Need<'a> {
 
     /// Makes the room. It blocks only if it has to delete. A refusal becomes the disk's [`problem`].
     pub fn make(&self) -> Result<(), Refusal> {
-        if self.free_up() {
+        self.make_up_to(Kind::OldResults)
+    }
+
+    fn make_up_to(&self, last: Kind) -> Result<(), Refusal> {
+        if self.free_up_to(last) {
             return Ok(());
         }
         let Ok(disk) = Disk::of(self.path) else { return Ok(()) };
@@ -139,17 +143,21 @@ impl<'a> Need<'a> {
         Disk::of(self.path).map_or(0, |disk| disk.missing_bytes(self.bytes))
     }
 
-    /// Whether deleting these files can meet the need. The floor is worth every deletion that brings it nearer.
+    /// Whether deleting these files can meet the need.
     fn can_be_met_by<'p>(&self, paths: impl IntoIterator<Item = &'p Path>) -> bool {
-        let is_for_floor = self.bytes == 0 && self.inodes == 0;
         let Ok(disk) = Disk::of(self.path) else { return false };
-        is_for_floor || crate::space::take_at_least(paths, disk.missing_bytes(self.bytes), disk.missing_inodes(self.inodes))
+        crate::space::take_at_least(paths, disk.missing_bytes(self.bytes), disk.missing_inodes(self.inodes))
     }
 }
 
 /// [`Need::make`] for `bytes` at `path`.
 pub fn make(path: &Path, bytes: u64) -> Result<(), Refusal> {
     Need::new(path, bytes).make()
+}
+
+/// Like [`make`], for the next piece of a write whose whole size is unknown. It may never fit, so it costs no logs and no results.
+pub fn make_for_piece(path: &Path, bytes: u64) -> Result<(), Refusal> {
+    Need::new(path, bytes).make_up_to(Kind::EndedAllocations)
 }
 
 /// Whether less than the floor is free on the file system of `path`.
@@ -164,13 +172,14 @@ pub fn fits_cache(path: &Path, bytes: u64) -> bool {
 
 /// Makes room for the writers that do not ask, such as tasks. Returns whether the floor is free.
 pub fn keep_floor(path: &Path) -> bool {
-    Need::new(path, AHEAD_BYTES).free_up_to(Kind::UnusedImages) || Need::new(path, 0).free_up()
+    let floor = Need::new(path, 0);
+    Need::new(path, AHEAD_BYTES).free_up_to(Kind::UnusedImages) || floor.free_up_to(Kind::EndedAllocations) || floor.free_up()
 }
 
 /// Keeps the floor free beside `writer`, which is another process of unknown output. Returns `None` if it was cancelled at the floor.
 pub async fn watch_writer<T>(path: &Path, writer: impl Future<Output = T>) -> Option<T> {
     let watch = async {
-        while keep_floor(path) {
+        while Need::new(path, 0).free_up_to(Kind::EndedAllocations) {
             tokio::time::sleep(WATCH_INTERVAL).await;
         }
     };

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, Weak};
 
 use tokio::runtime::Handle;
 
-use super::disk::Disk;
+use super::disk::{Disk, settle};
 use super::{Kind, Need};
 use pannier_util::blocking;
+use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
 
 static STORES: Mutex<Vec<Weak<Store>>> = Mutex::new(Vec::new());
@@ -30,6 +31,24 @@ pub(super) struct Store {
 #[must_use]
 pub struct Registration {
     _store: Arc<Store>,
+}
+
+/// Tells a store when it has deleted enough, also if the file system does not show that yet.
+pub struct Budget<'a> {
+    need: Need<'a>,
+    /// `None` if inodes are missing, for which no size is known.
+    bytes: Option<u64>,
+}
+
+impl<'a> Budget<'a> {
+    pub fn of(need: &Need<'a>) -> Self {
+        let disk = Disk::of(need.path).ok().filter(|disk| disk.missing_inodes(need.inodes) == 0);
+        Self { need: *need, bytes: disk.map(|disk| disk.missing_bytes(need.bytes)) }
+    }
+
+    pub fn is_spent(&self, deleted_bytes: u64) -> bool {
+        self.bytes.is_some_and(|bytes| deleted_bytes >= bytes) || self.need.is_met()
+    }
 }
 
 /// Adds a store that can delete all of `directory`. `shrink` deletes until the need is met, or nothing is left. It may block, and must
@@ -70,25 +89,41 @@ pub(super) fn on(disk: Disk) -> Vec<Arc<Store>> {
     stores
 }
 
-/// Deletes from the kinds up to `last`. What cannot be made again is not deleted for a write that would be refused anyway.
+/// Deletes from the kinds up to `last`. If that includes logs, nothing irreplaceable is deleted for a need that would remain anyway.
 pub(super) fn shrink(need: &Need<'_>, disk: Disk, last: Kind) {
     let _deleting = lock(&DELETING);
     let allowed = on(disk).into_iter().filter(|store| store.kind <= last);
     let (replaceable, others): (Vec<_>, Vec<_>) = allowed.partition(|store| store.kind.is_replaceable());
-    shrink_in_order(&replaceable, need);
+    for store in replaceable.iter().take_while(|_| !need.is_met()) {
+        store.shrink_for(need);
+    }
     if need.is_met() {
         return;
     }
     let parts: Vec<PathBuf> = others.iter().flat_map(|store| (store.parts)()).collect();
-    if need.can_be_met_by(parts.iter().map(PathBuf::as_path)) {
-        shrink_in_order(&others, need);
+    if parts.is_empty() || (last >= Kind::OldLogs && !need.can_be_met_by(parts.iter().map(PathBuf::as_path))) {
+        return;
+    }
+    let mut stores = others.iter();
+    while !is_met_when_settled(need)
+        && let Some(store) = stores.next()
+    {
+        tracing::info!(kind = store.kind.name(), missing_bytes = need.missing_bytes(), "the disk lacks room, so the oldest files give way");
+        store.shrink_for(need);
     }
 }
 
-fn shrink_in_order(stores: &[Arc<Store>], need: &Need<'_>) {
-    for store in stores.iter().take_while(|_| !need.is_met()) {
-        if let Err(error) = (store.shrink)(need) {
-            tracing::warn!(%error, directory = %store.directory.display(), "cannot delete files to make room");
+fn is_met_when_settled(need: &Need<'_>) -> bool {
+    if !need.is_met() {
+        settle(need.path).or_log();
+    }
+    need.is_met()
+}
+
+impl Store {
+    fn shrink_for(&self, need: &Need<'_>) {
+        if let Err(error) = (self.shrink)(need) {
+            tracing::warn!(%error, directory = %self.directory.display(), "cannot delete files to make room");
         }
     }
 }

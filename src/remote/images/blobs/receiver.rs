@@ -80,7 +80,7 @@ impl Receiver {
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Cause> {
-        room::make(self.path(), bytes.len() as u64)?;
+        room::make_for_piece(self.path(), bytes.len() as u64)?;
         self.length += bytes.len() as u64;
         self.decoder.get_mut().limit = max_unpacked_size(self.length);
         self.decoder.write_all(bytes).map_err(unreadable)?;

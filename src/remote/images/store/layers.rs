@@ -72,7 +72,7 @@ pub struct Layers {
     /// One permit per processor, since decompression uses a processor fully.
     processors: Semaphore,
     second_attempt: tokio::sync::Mutex<()>,
-    /// The layers of the last image, if the disk has refused it. They and their downloads stay for its next attempt.
+    /// The layers of the image that the disk has refused last. They and their downloads stay for its next attempt.
     refused: Mutex<Option<(Instant, Vec<Claim>)>>,
 }
 
@@ -130,6 +130,12 @@ impl Layers {
 
     pub fn keep_refused(&self, claims: Vec<Claim>) {
         *lock(&self.refused) = Some((Instant::now(), claims));
+    }
+
+    /// Another attempt at a refused image takes over its layers.
+    pub fn resume_refused(&self, claims: &[Claim]) {
+        let is_resumed = |claim: &Claim| claims.iter().any(|other| Arc::ptr_eq(claim, other));
+        lock(&self.refused).take_if(|(_, refused)| refused.iter().all(is_resumed));
     }
 
     /// Gives up the layers of a refused image, if they have been kept for this long.

@@ -12,7 +12,8 @@ use crate::allocations::runners::Runners;
 use crate::offline::offline_restart::may_run_again;
 use crate::output::{logs, results};
 use crate::shared::Shared;
-use pannier_files::room::{self, Kind, Need, Registration};
+use pannier_files::room::{self, Budget, Kind, Need, Registration};
+use pannier_files::space;
 use pannier_model::{AllocId, StopReason};
 use pannier_runtime::kept_root;
 
@@ -66,10 +67,22 @@ impl EndedAllocations {
 
     fn shrink(&self, need: &Need<'_>) {
         let _context = self.runtime.enter();
-        for id in self.dispensable().take_while(|_| !need.is_met()) {
+        let budget = Budget::of(need);
+        let mut deleted_bytes = 0;
+        for id in self.dispensable() {
+            if budget.is_spent(deleted_bytes) {
+                break;
+            }
+            let before = self.bytes_of(id);
             tracing::debug!(alloc = %id, "removing an ended allocation for room");
             self.runners.remove_now(id);
+            deleted_bytes += before.saturating_sub(self.bytes_of(id));
         }
+    }
+
+    fn bytes_of(&self, id: AllocId) -> u64 {
+        let root = self.directory_of(id);
+        space::used_bytes([root.as_path(), &kept_root::directory(&root)])
     }
 
     /// The oldest first.

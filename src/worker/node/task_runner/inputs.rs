@@ -62,12 +62,12 @@ pub(super) async fn fetch(request: &LaunchRequest) -> Result<(), LaunchFailure> 
     for (name, input) in &run.inputs {
         let file = check(name, input)?;
         let cached = download_with_retries(request, name, file).await?;
-        // Inside the allocation's directory, the kernel would report its quota as the disk.
-        room::make(&request.shared.config.alloc_root(), file.bytes).map_err(|refusal| setup_failure(refusal.into()))?;
         if run.input_directories.contains(name) {
             Box::pin(unpack(&request.shared, cached, &staging.0, name)).await?;
             continue;
         }
+        // Inside the allocation's directory, the kernel would report its quota as the disk.
+        room::make(&request.shared.config.alloc_root(), file.bytes).map_err(|refusal| setup_failure(refusal.into()))?;
         let target = staging.0.join(&**name);
         let copied = blocking::run(move || copy(cached, &target)).await.map_err(setup_failure)?;
         copied.map_err(setup_failure)?;
@@ -130,7 +130,7 @@ fn copy(mut cached: File, target: &Path) -> io::Result<()> {
 /// Unpacks the archive to the directory `name` in `staging`.
 async fn unpack(shared: &Shared, archive: File, staging: &Path, name: &str) -> Result<(), LaunchFailure> {
     let destination = Destination { root: staging.to_owned(), path: name.into(), owner: None };
-    if let Err(problem) = shared.artifacts.unpack_tar(archive, &destination, MAX_ENTRIES).await {
+    if let Err(problem) = shared.artifacts.unpack_tar(archive, &destination, MAX_ENTRIES, &shared.config.alloc_root()).await {
         let problem = format!("cannot unpack the input directory {name:?}, which must be a tar archive, plain or gzip: {problem}");
         return Err(LaunchFailure::transient(FailureKind::Artifact, problem));
     }

@@ -112,7 +112,7 @@ async fn write_file(mut pieces: PartStream, path: &Path) -> Result<(), TransferE
     let mut file = File::create(path).await?;
     while let Some(piece) = timeout(NODE_TIMEOUT, pieces.next()).await? {
         let piece = piece?;
-        room::make(path, LOG_GROWTH_BYTES + piece.len() as u64).map_err(|_| TransferError::NoRoom)?;
+        room::make_for_piece(path, LOG_GROWTH_BYTES + piece.len() as u64).map_err(|_| TransferError::NoRoom)?;
         file.write_all(&piece).await?;
     }
     Ok(file.flush().await?)

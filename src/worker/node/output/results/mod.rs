@@ -21,6 +21,7 @@ mod offers;
 mod reading;
 mod sizes;
 
+use std::cell::OnceCell;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -38,7 +39,7 @@ use crate::output::retention;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
 use pannier_files::removal::remove_tree;
-use pannier_files::room::Need;
+use pannier_files::room::{Budget, Need};
 use pannier_files::space;
 use pannier_model::log_settings::is_archived;
 use pannier_model::run_result::NodeResult;
@@ -168,7 +169,9 @@ pub fn make_room(shared: &Shared, need: &Need<'_>) -> io::Result<()> {
     if !shared.results.exists() {
         return Ok(());
     }
-    shared.results.shrink(|_| !need.is_met())
+    let budget = Budget::of(need);
+    let first_size = OnceCell::new();
+    shared.results.shrink(|size| !budget.is_spent(first_size.get_or_init(|| size).saturating_sub(size)))
 }
 
 /// Deletes the results that have expired or do not fit.
