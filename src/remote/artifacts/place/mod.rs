@@ -132,7 +132,7 @@ fn measure(input: File, placement: &Placement) -> io::Result<Size> {
     match placement.content {
         Content::Zip => size = zip::measure(input, &mut tree, placement)?,
         Content::File | Content::Compressed => {
-            size.add(io::copy(&mut Limited::new(decompress(input)?, placement.max_bytes), &mut io::sink())?)
+            size.add(io::copy(&mut Limited::new(decompress(input)?, placement.max_bytes), &mut io::sink())?);
         }
         Content::Tar | Content::Tree => {
             let mut reader = Reader::new(Limited::new(decompress(input)?, placement.max_bytes));
