@@ -32,7 +32,7 @@ settings! {
         pub cpu_total_compute: Option<u64> = None;
         /// Memory in MiB; by default detected.
         pub memory_total_mb: Option<u64> = None;
-        /// Disk space in MiB; by default detected.
+        /// Disk space in MiB; by default the disk's size, less its floor.
         pub disk_total_mb: Option<u64> = None;
         pub reserved: Reserved = Reserved::default();
         /// Interface whose address tasks get; see below.
