@@ -73,13 +73,13 @@ pub fn volumes(context: &PageContext, node: &Node, measured: &[HostVolume]) -> H
 }
 
 pub fn disk(disk: &NodeDisk) -> Html {
-    let headings = html! { th { "Content" } th class="number" { "Size" } th { "When room is needed" } };
+    let headings = html! { th { "Content" } th class="number" { "Size" } th { "For room" } };
     let rows = html! {
         @for content in &disk.contents {
             tr {
                 td { (content.kind) }
                 td class="number" { (human_size(content.bytes)) }
-                td class="quiet" { @if content.deleted_for_room { "deleted, the oldest first" } @else { "kept" } }
+                td class="quiet" { @if content.deleted_for_room { "deleted" } @else { "kept" } }
             }
         }
     };
