@@ -77,6 +77,8 @@ fn a_missing_program_halts_only_a_batch_that_has_no_other() {
     request["MaxRunning"] = json!(2);
     assert_eq!(await_end(&agent, &start(&agent, &request))["Halted"], true);
     request["Runs"][19] = json!({"Command": ["echo"]});
+    // A run that the last one has passed would be the only one that waits, and that rightly halts the batch.
+    request["MaxRunning"] = json!(1);
     let mixed = await_end(&agent, &start(&agent, &request));
     assert!(mixed["Halted"] == false && mixed["Counts"]["Succeeded"] == 1, "{mixed}");
 }
