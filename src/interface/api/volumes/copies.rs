@@ -18,8 +18,8 @@ use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::volume_copy::{AdoptRequest, AdoptResponse};
 
-/// How long an adoption waits for instances to stop. It must end before a forwarded request times out.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a change waits for instances to stop, and for other writers. It must end before a forwarded request times out.
+const TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn list(call: Call) -> HandlerResult {
@@ -32,7 +32,7 @@ pub async fn list(call: Call) -> HandlerResult {
 pub async fn adopt(call: Call) -> HandlerResult {
     let AdoptRequest { name } = call.json_or_default()?;
     name.as_deref().map_or(Ok(()), check_name).map_err(ApiError::bad_request)?;
-    let (server, deadline) = (&call.api.server, Instant::now() + STOP_TIMEOUT);
+    let (server, deadline) = (&call.api.server, Instant::now() + TIMEOUT);
     loop {
         let (state, has_time) = (server.store().load(), Instant::now() < deadline);
         match state.adopt_copy(find(&call, &state)?, name.as_deref().map(Into::into), Timestamp::now()) {
@@ -62,10 +62,18 @@ pub async fn adopt(call: Call) -> HandlerResult {
 }
 
 pub async fn discard(call: Call) -> HandlerResult {
-    let state = call.api.server.store().load();
-    let write = state.discard_copy(find(&call, &state)?);
-    let index = call.api.server.submit(write.map_err(|refusal| ApiError::bad_request(refusal.to_string()))?).await?;
-    call.written(index, &serde_json::json!({}))
+    let server = &call.api.server;
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let state = server.store().load();
+        let write = state.discard_copy(find(&call, &state)?).map_err(|refusal| ApiError::bad_request(refusal.to_string()))?;
+        match server.submit(write).await {
+            // The node has reported a change of its copies meanwhile.
+            Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) if Instant::now() < deadline => {}
+            index => return call.written(index?, &serde_json::json!({})),
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
 }
 
 /// The route has authorized the namespace in the path. The node checks that the copy belongs to it.
