@@ -181,10 +181,63 @@ fn an_upload_that_cannot_fit_costs_no_results() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("has no room for 40.0 MiB"), "{refused:?}");
     // Without a length, only the end of the disk shows that it does not fit.
     let address = format!("{}/v1/inputs", agent.address());
-    let chunked = ["--silent", "--noproxy", "*", "--header", "Transfer-Encoding: chunked", "--upload-file"];
+    let chunked = ["--silent", "--show-error", "--noproxy", "*", "--header", "Transfer-Encoding: chunked", "--upload-file"];
     let refused = std::process::Command::new("curl").args(chunked).arg(&input).arg(address).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stdout).contains("has no room for"), "{refused:?}");
     assert!(has_result(&agent, &results[0]));
+}
+
+#[test]
+fn an_import_that_cannot_fit_is_undone_above_the_floor_and_costs_no_results() {
+    if !can_run(&["busybox"]) {
+        return;
+    }
+    let (agent, disk) = agent_on_small_disk();
+    let results = leave_results(&agent, 1);
+    let source = agent.dir.path().join("source");
+    fs::create_dir(&source).unwrap();
+    let import = |mib: usize| {
+        fs::write(source.join("table"), vec![1; mib << 20]).unwrap();
+        agent.cli(&["volume", "import", "-replace", "data", source.to_str().unwrap()])
+    };
+    assert!(import(1).status.success());
+
+    // It would fit without the floor.
+    disk.leave_mib(50);
+    let refused = import(40);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("the import was undone, because the disk at"), "{refused:?}");
+    assert!(!pannier_files::room::is_low(&agent.data_dir()));
+    assert!(has_result(&agent, &results[0]));
+    let exported = agent.dir.path().join("exported");
+    agent.cli_ok(&["volume", "export", "data", exported.to_str().unwrap()]);
+    assert_eq!(fs::read_dir(&exported).unwrap().count(), 1);
+    assert_eq!(exported.join("table").metadata().unwrap().len(), 1 << 20);
+}
+
+#[test]
+fn the_image_of_a_revert_stays_after_the_new_version_has_crashed() {
+    if !can_run(&["busybox", "docker-registry", "skopeo"]) {
+        return;
+    }
+    let registry = Registry::start();
+    let (agent, disk) = agent_on_small_disk();
+    let release = |version: usize, script: &str| {
+        agent.run_job(&SERVICE.job("till", script).replace("example/shell:1", &push_zeros(&agent, &registry, version, 1)));
+    };
+    for version in [1, 2] {
+        release(version, "exec sleep 999");
+        agent.wait("a stable version", || agent.get("/v1/job/till")["Stable"] == true);
+    }
+    release(3, "exit 1");
+    agent.wait_count("till", "failed", 1);
+
+    // The owner deletes whatever it may for the next image.
+    disk.leave_mib(60);
+    let hopeless = SMALL.job("large", "true").replace("example/shell:1", &push_zeros(&agent, &registry, 4, 60));
+    agent.run_job(&hopeless);
+    agent.wait_count("large", "failed", 1);
+    let images = agent.cli_ok(&["image", "list"]);
+    assert!(images.contains("till:2") && !images.contains("till:1"), "{images}");
 }
 
 #[test]

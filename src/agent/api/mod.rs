@@ -12,3 +12,4 @@ pub(crate) mod node_handle;
 pub(crate) mod node_logs;
 pub(crate) mod server_handle;
 pub(crate) mod sockets;
+mod volume_import;

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::node_handle::error_of;
+use super::volume_import;
 use pannier_api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeError};
 use pannier_node::NodeHandle;
 use pannier_runtime::exec::{self, ExecControl, ExecError, ExecSession, Stream, WindowSize};
@@ -36,9 +37,17 @@ pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) ->
     // A replaced container may have mounts that its job has lost since.
     let is_wanted = || node.allocation(alloc).is_some_and(|view| !view.assignment.allocation.is_server_terminal());
     let copied = copied_as_root(&command).filter(|_| is_wanted());
+    let is_import = matches!(Builtin::parse(&command), Some(Builtin::Unpack { .. }));
+    let import_disk = if is_import { node.disk_of_volume(alloc) } else { None };
     let request = exec::ExecRequest { argv: command, terminal, ..exec::ExecRequest::default() };
     match node.exec(alloc, task, request).await {
-        Ok(session) => Ok(stream::unfold(Some(Relay::new(session, inputs)), next).boxed()),
+        Ok(session) => {
+            let relay = |inputs| stream::unfold(Some(Relay::new(session, inputs)), next).boxed();
+            Ok(match import_disk {
+                Some(disk) => volume_import::within_room(disk, inputs, relay),
+                None => relay(inputs),
+            })
+        }
         Err(pannier_node::NodeError::Exec(ExecError::Command { message, exit_code })) => {
             let outputs = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
             Ok(stream::iter(outputs.map(Ok)).boxed())

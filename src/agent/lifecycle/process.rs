@@ -234,12 +234,16 @@ impl Parts {
         if config.client.enabled {
             let consul = consul_port.map(|port| ConsulApi { port, router });
             node_config.network_services = Some(Arc::new(BridgeServices::start(&node_config.bridge, name_server, consul).await));
+            let keeps_revert_images = node_config.download_before_stop;
             let node = Arc::new(Node::start(node_config, Arc::clone(&link), Arc::clone(&self.runtime) as _, followed).await?);
             if let Some(images) = self.runtime.images() {
                 images.0.connect_logins(Box::new(crate::images::registry_logins::LoginsOfServers {
                     node: node.node_id(),
                     link: Arc::clone(&link),
                 }));
+                if keeps_revert_images {
+                    images.0.connect_jobs(Box::new(crate::images::revert_images::JobsOfNode(Arc::downgrade(&node))));
+                }
             }
             let history = LocalHistory::open(Arc::clone(&node), config.data_dir.as_ref().map(|_| data_dir.join("client/history")));
             self.tasks.spawn(Arc::clone(&history).keep_sampling(self.ingress.clone(), Arc::clone(&self.metrics)));

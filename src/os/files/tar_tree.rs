@@ -72,9 +72,18 @@ fn walk(directory: &Path, visit: &mut dyn FnMut(&Path, &Metadata) -> io::Result<
     Ok(())
 }
 
+/// Follows an archive. The crate `tar` would take an end of the input between two files for the end of the archive.
+struct MissingEnd;
+
+impl Read for MissingEnd {
+    fn read(&mut self, _buffer: &mut [u8]) -> io::Result<usize> {
+        Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the archive is incomplete"))
+    }
+}
+
 /// Only root can keep the owners.
 pub fn read(input: &mut dyn Read, directory: &Path, keeps_owners: bool) -> io::Result<()> {
-    let mut archive = tar::Archive::new(input);
+    let mut archive = tar::Archive::new(input.chain(MissingEnd));
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(keeps_owners);
     let mut directories = Vec::new();
@@ -115,6 +124,18 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn an_archive_that_is_cut_between_two_files_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("table"), "rows").unwrap();
+        let mut archive = Vec::new();
+        write(directory.path(), &mut archive).unwrap();
+        let read_first = |bytes: usize| read(&mut &archive[..bytes], tempfile::tempdir().unwrap().path(), false);
+        read_first(archive.len()).unwrap();
+        // Two empty blocks mark the end.
+        assert_eq!(read_first(archive.len() - 1024).unwrap_err().to_string(), "the archive is incomplete");
     }
 
     #[test]

@@ -174,6 +174,11 @@ impl NodeHandle {
         noted.map_err(|source| NodeError::Directory { path, source })
     }
 
+    /// A directory on the disk of the allocation's first volume.
+    pub fn disk_of_volume(&self, alloc: AllocId) -> Option<PathBuf> {
+        self.shared.volumes.disk_of(&self.shared.config, &self.node(), &self.allocation(alloc)?.assignment)
+    }
+
     /// One pass of the copier over a volume that moves away from this node.
     pub fn volume_pass(&self, request: PassRequest) -> Result<File, NodeError> {
         super::volumes::send_pass(&self.shared, request)

@@ -391,9 +391,6 @@ pub trait TaskDriver: Send + Sync + 'static {
         None
     }
 
-    /// Keeps another image for as long as the prepared start exists, if the node has it and its disk has room.
-    fn keep_image(&self, _context: &TaskContext, _name: &str) {}
-
     /// Downloads, unpacks, resolves: everything before the first instruction of the task.
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>>;
 }

@@ -6,12 +6,14 @@
 //! | module | job |
 //! |---|---|
 //! | `disk` | measures a file system, and knows its floor |
+//! | `floor_watch` | restores the floor that tasks have taken |
 //! | `stores` | lists the stores, and deletes in their order |
 //! | `refusal` | describes a refusal, and remembers it until there is room |
 //! | `contents` | measures what a disk holds, by kind |
 
 mod contents;
 mod disk;
+mod floor_watch;
 mod refusal;
 mod stores;
 
@@ -21,6 +23,7 @@ use std::time::Duration;
 pub use self::contents::{Contents, measure, spare_bytes};
 use self::disk::Disk;
 pub use self::disk::floor_bytes;
+pub use self::floor_watch::FloorWatch;
 pub use self::refusal::{Refusal, is_any_refused, problem};
 pub use self::stores::{Budget, Registration, block_on, register, register_parts};
 use pannier_util::blocking;
@@ -170,16 +173,15 @@ pub fn fits_cache(path: &Path, bytes: u64) -> bool {
     Need::new(path, bytes.saturating_add(AHEAD_BYTES)).is_met()
 }
 
-/// Makes room for the writers that do not ask, such as tasks. Returns whether the floor is free.
+/// Makes room for the writers that do not ask, such as tasks. It costs no logs and no results. Returns whether the floor is free.
 pub fn keep_floor(path: &Path) -> bool {
-    let floor = Need::new(path, 0);
-    Need::new(path, AHEAD_BYTES).free_up_to(Kind::UnusedImages) || floor.free_up_to(Kind::EndedAllocations) || floor.free_up()
+    Need::new(path, AHEAD_BYTES).free_up_to(Kind::UnusedImages) || Need::new(path, 0).free_up_to(Kind::EndedAllocations)
 }
 
 /// Keeps the floor free beside `writer`, which is another process of unknown output. Returns `None` if it was cancelled at the floor.
 pub async fn watch_writer<T>(path: &Path, writer: impl Future<Output = T>) -> Option<T> {
     let watch = async {
-        while Need::new(path, 0).free_up_to(Kind::EndedAllocations) {
+        while keep_floor(path) {
             tokio::time::sleep(WATCH_INTERVAL).await;
         }
     };

@@ -17,7 +17,8 @@ use crate::alloc_runner::AllocMessage;
 use crate::allocations::runners::Runners;
 use crate::shared::Shared;
 use pannier_files::removal::remove_tree;
-use pannier_files::{room, space};
+use pannier_files::room::{self, FloorWatch};
+use pannier_files::space;
 use pannier_isolation::disk_quota::Project;
 use pannier_model::MebiBytes;
 use pannier_runtime::kept_root;
@@ -41,12 +42,13 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
 }
 
 async fn keep_floor(shared: &Shared, is_low: &Notify) {
-    let root = shared.config.alloc_root();
     let client_dir = shared.config.client_dir();
+    let mut of_client = FloorWatch::new(client_dir.clone());
+    let mut of_allocations = FloorWatch::new(shared.config.alloc_root());
     loop {
         sleep(FREE_SPACE_INTERVAL).await;
-        room::keep_floor(&client_dir);
-        if !room::keep_floor(&root) {
+        of_client.finds_shortage();
+        if of_allocations.finds_shortage() {
             is_low.notify_one();
         }
         if !room::fits_cache(&client_dir, 0) {
@@ -70,8 +72,8 @@ async fn measure_allocations(shared: &Arc<Shared>, runners: &Runners, became_low
     let root = shared.config.alloc_root();
     loop {
         // Either the time has passed, or the disk is low.
-        let _ = timeout(MEASURE_INTERVAL, became_low.notified()).await;
-        let is_low = !room::keep_floor(&root);
+        let is_told = timeout(MEASURE_INTERVAL, became_low.notified()).await.is_ok();
+        let is_low = is_told && room::is_low(&root);
         crate::output::logs::prune(shared);
         crate::output::results::prune(shared).await;
         let started = Instant::now();

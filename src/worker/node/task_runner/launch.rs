@@ -297,9 +297,6 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     plan.leases.extend(set_up.volumes.iter().flatten().filter_map(|(_, volume)| volume.lease.clone()));
     crate::offline::exclusive_tasks::begin(&request.shared, &request.assignment, &mut plan)
         .map_err(|error| LaunchFailure::transient(FailureKind::Setup, format!("cannot write the task's lease: {error}")))?;
-    if let Some(image) = request.previous_image() {
-        driver.keep_image(&context, image);
-    }
     let volumes = ephemeral_disk::counted_volumes(&request.dirs, task);
     if let Err(error) = volumes.iter().chain([&plan.run_dir]).try_for_each(|path| ephemeral_disk::count_too(&request.dirs, path)) {
         tracing::warn!(task = %task.name, %error, "cannot limit what the container writes to its own files");

@@ -301,6 +301,19 @@ impl NodeVolumes {
         })
     }
 
+    /// A directory on the disk of the allocation's first volume. That of a volume in an image is the disk with the image.
+    pub fn disk_of(&self, config: &NodeConfig, node: &Node, assignment: &Assignment) -> Option<PathBuf> {
+        let (_, request) = requests(assignment).next()?;
+        let known = self.known.borrow();
+        let Some(volume) = known.requested(assignment, request) else {
+            let configured = node.host_volumes.get(&request.source_of(assignment.allocation.index))?;
+            return Some(PathBuf::from(&*configured.path));
+        };
+        let path = known.usable_path(volume).ok()?;
+        let is_in_image = volume.is_image_path(&path.to_string_lossy());
+        Some(if is_in_image { config.volume_store().root().to_owned() } else { path.to_owned() })
+    }
+
     pub(super) fn writers(&self) -> Vec<AllocRunnerHandle> {
         let known = self.known.borrow();
         known.users.iter().filter(|user| user.writes).filter_map(|user| known.runner(user.allocation)).collect()

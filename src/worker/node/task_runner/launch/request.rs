@@ -57,15 +57,6 @@ impl LaunchRequest {
         self.shared.runtime.driver(&task.driver)?.image_digest(&self.run_dir).map(Text::from)
     }
 
-    /// The image that the node keeps for a revert.
-    pub(super) fn previous_image(&self) -> Option<&Text> {
-        if !self.shared.config.download_before_stop {
-            return None;
-        }
-        let release = self.assignment.job.release.as_ref()?;
-        release.previous_images.get(&(self.assignment.allocation.group.clone(), Text::from(self.task.as_str())))
-    }
-
     pub(super) fn layout(&self) -> Layout {
         self.group().map_or(Layout::Complete, |group| Layout::of(&self.assignment.job, group))
     }

@@ -18,6 +18,7 @@ use crate::shim::plan::logs_of;
 use pannier_files::room::{self, Kind, Need, Registration};
 use pannier_images::{Blobs, Credentials, Digest, Image, ImageError, ImageStore, Reference, Removed};
 use pannier_model::namespace::DEFAULT as DEFAULT_NAMESPACE;
+use pannier_model::{Text, pushed_image};
 use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
@@ -28,9 +29,6 @@ pub(super) const IMAGE_FILE: &str = "image";
 
 /// The same for the digest by which the registry knows that image.
 const MANIFEST_FILE: &str = "image-manifest";
-
-/// The same for the image of the job's previous stable version.
-const PREVIOUS_FILE: &str = "image-previous";
 
 /// The interval between removals of unused images. It is shorter if images are kept for less time.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
@@ -48,6 +46,18 @@ pub trait Namespaces: Send + Sync + 'static {
     fn create_index<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Option<u64>>;
 }
 
+/// An image of a job's previous stable version.
+pub struct RevertImage {
+    pub namespace: Text,
+    pub name: Text,
+}
+
+/// The jobs that this node has to run.
+pub trait Jobs: Send + Sync + 'static {
+    /// The images that their reverts would need.
+    fn revert_images(&self) -> Vec<RevertImage>;
+}
+
 /// The image store, and the records of which images are in use.
 pub struct Images {
     place: StorePlace,
@@ -56,6 +66,7 @@ pub struct Images {
     blobs: Arc<Blobs>,
     logins: OnceLock<Box<dyn StoredLogins>>,
     namespaces: OnceLock<Box<dyn Namespaces>>,
+    jobs: OnceLock<Box<dyn Jobs>>,
     /// For each namespace, the stay during which the servers have last answered.
     checked_stays: Mutex<BTreeMap<String, u64>>,
     tasks: TaskSet,
@@ -80,6 +91,7 @@ impl Images {
             blobs,
             logins: OnceLock::new(),
             namespaces: OnceLock::new(),
+            jobs: OnceLock::new(),
             checked_stays: Mutex::default(),
             tasks: TaskSet::default(),
         })
@@ -105,6 +117,11 @@ impl Images {
     pub fn connect_namespaces(&self, namespaces: Box<dyn Namespaces>) {
         // It is called only once.
         let _ = self.namespaces.set(namespaces);
+    }
+
+    pub fn connect_jobs(&self, jobs: Box<dyn Jobs>) {
+        // It is called only once.
+        let _ = self.jobs.set(jobs);
     }
 
     /// Ends the rights of an earlier namespace of this name. A node that is cut off goes on with what it knows.
@@ -159,12 +176,6 @@ impl Images {
         fs::write(run_dir.join(IMAGE_FILE), image.digest.to_string())
     }
 
-    /// Keeps an image for a revert, for as long as the run directory exists.
-    pub fn note_previous(&self, run_dir: &Path, name: &Reference, pushed_to: Option<&str>) -> io::Result<()> {
-        let image = self.store.get().and_then(|store| store.find(name, pushed_to));
-        image.map_or(Ok(()), |image| fs::write(run_dir.join(PREVIOUS_FILE), image.digest.to_string()))
-    }
-
     /// Imports images from an archive. They are kept until [`Self::prune`].
     pub async fn import(self: &Arc<Self>, archive: &Path, name: Option<&Reference>) -> Result<Vec<Image>, ImageError> {
         let images = self.store().await?.load(archive, name).await?;
@@ -177,7 +188,8 @@ impl Images {
 
     /// The images of existing containers.
     pub fn in_use(&self) -> BTreeSet<Digest> {
-        self.noted_in(IMAGE_FILE)
+        let run_dirs = fs::read_dir(&self.place.run_root).into_iter().flatten().flatten();
+        run_dirs.flat_map(|run_dir| read_digests(&run_dir.path().join(IMAGE_FILE))).collect()
     }
 
     /// The IDs of the allocations whose containers run each image.
@@ -204,9 +216,13 @@ impl Images {
         needed
     }
 
-    fn noted_in(&self, file: &str) -> BTreeSet<Digest> {
-        let run_dirs = fs::read_dir(&self.place.run_root).into_iter().flatten().flatten();
-        run_dirs.flat_map(|run_dir| read_digests(&run_dir.path().join(file))).collect()
+    fn of_reverts(&self, store: &ImageStore) -> Vec<Digest> {
+        let find = |image: &RevertImage| {
+            let name: Reference = image.name.trim_start_matches("https://").parse().ok()?;
+            let pushed_to = (name.registry() == pushed_image::REGISTRY).then_some(&*image.namespace);
+            Some(store.find(&name, pushed_to)?.digest)
+        };
+        self.jobs.get().map(|jobs| jobs.revert_images()).unwrap_or_default().iter().filter_map(find).collect()
     }
 
     /// Removes all images that no container uses.
@@ -222,7 +238,7 @@ impl Images {
     fn irreplaceable(&self, store: &ImageStore) -> io::Result<BTreeSet<Digest>> {
         let mut kept = self.needed();
         kept.extend(read_digests(&self.place.imported));
-        kept.extend(self.noted_in(PREVIOUS_FILE));
+        kept.extend(self.of_reverts(store));
         let names = store.names();
         kept.extend(self.tag_records().images_with_data(|name| names.get(name).copied())?);
         Ok(kept)

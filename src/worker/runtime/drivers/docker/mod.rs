@@ -34,7 +34,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-pub use self::images::{Images, Namespaces, StoredLogins};
+pub use self::images::{Images, Jobs, Namespaces, RevertImage, StoredLogins};
 pub use self::kept_images::KeptImages;
 pub use self::options::{DockerOptions, StorePlace};
 use self::settings::Settings;
@@ -43,7 +43,7 @@ use self::volume_settings::FileImages;
 use super::isolated;
 use crate::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
 use crate::launch::LaunchPlan;
-use pannier_images::{Image, Reference};
+use pannier_images::Image;
 use pannier_isolation::support;
 use pannier_model::{ConfigValue, DriverInfo, pushed_image};
 use pannier_util::errors::OrLog as _;
@@ -250,13 +250,6 @@ impl TaskDriver for DockerDriver {
 
     fn exposed_port(&self, run_dir: &Path) -> Option<u16> {
         image_port::read(run_dir)
-    }
-
-    fn keep_image(&self, context: &TaskContext, name: &str) {
-        if let Some((images, name)) = self.images.as_ref().zip(name.trim_start_matches("https://").parse::<Reference>().ok()) {
-            let pushed_to = (name.registry() == pushed_image::REGISTRY).then_some(&*context.namespace);
-            images.note_previous(&context.run_dir, &name, pushed_to).or_log();
-        }
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {
