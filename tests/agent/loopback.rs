@@ -119,12 +119,12 @@ fn pages_and_consul_are_limited(agent: &TestAgent) {
     assert!(std::io::read_to_string(consul).expect("a response").starts_with("HTTP/1.1 200"));
     let script = format!(
         "wget -qO- http://127.0.0.1:{0}/ui/jobs 2>&1 | grep -c '403 Forbidden\\|action=./ui/login'
-         wget -qO- --post-data proof={proof} http://127.0.0.1:{0}/ui/do/collect-garbage 2>&1 | grep -c '401 Unauthorized\\|403 Forbidden'
+         wget -qO- --post-data 'proof={proof}&form=1' http://127.0.0.1:{0}/ui/do/collect-garbage 2>&1 | grep -c '401 Unauthorized\\|403 Forbidden'
          ask 127.0.0.1 8500 GET /v1/catalog/services A:a
          ask 127.0.0.1 8500 PUT /v1/agent/service/deregister/a A:a",
         agent.port
     );
     assert_eq!(output(agent, "pages", TASKS[0], &script), ["1", "1", "200", "403"]);
-    let (status, _) = agent.try_request("POST", "/ui/do/collect-garbage", &format!("proof={proof}")).expect("the agent answers");
+    let (status, _) = agent.try_request("POST", "/ui/do/collect-garbage", &format!("proof={proof}&form=1")).expect("the agent answers");
     assert_eq!(status, 303, "the operator may send the same form");
 }

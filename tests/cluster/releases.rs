@@ -155,14 +155,16 @@ impl<'a> Project<'a> {
         }
     }
 
-    /// Sends the first form of the page that runs a job, with its hidden fields.
+    /// Sends the first form of the page that runs a job, with its hidden fields, and with the button of its plan.
     fn send_form(&self, page: &str, source: &str) -> Report {
         let form = page.split("<form").find(|form| form.contains(r#"action="/ui/jobs/run""#)).expect(page);
         let hidden = form.split(r#"<input type="hidden" name=""#).skip(1).filter_map(|input| {
             let (name, rest) = input.split_once(r#"" value=""#)?;
             (name != "source").then(|| format!("{name}={}", rest.split('"').next().unwrap_or_default()))
         });
-        let fields: Vec<String> = hidden.chain([format!("source={source}")]).collect();
+        let planned = page.split(r#"name="planned" value=""#).nth(1).and_then(|rest| rest.split('"').next());
+        let button = planned.map(|value| format!("planned={value}"));
+        let fields: Vec<String> = hidden.chain(button).chain([format!("source={source}")]).collect();
         let origin = format!("Origin: {AGENT}");
         let arguments: Vec<&str> = fields.iter().flat_map(|field| ["--data-urlencode", field]).chain(["-H", &origin]).collect();
         self.curl("/ui/jobs/run", &arguments)

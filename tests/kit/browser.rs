@@ -127,11 +127,12 @@ impl Browser {
         self.wait(&format!("{address} to load"), "!window.isOld && document.readyState === 'complete'");
     }
 
-    /// Runs a script that leads to another page, and waits until that is loaded.
+    /// Runs a script that leads to another page, and waits until that is loaded, or until a form shows its refusal.
     pub fn follow(&mut self, script: &str) {
-        self.evaluate("window.isOld = true");
+        self.evaluate("window.isOld = true; document.querySelector('.refusal')?.remove()");
         self.evaluate(script);
-        self.wait(&format!("the page after {script}"), "!window.isOld && document.readyState === 'complete'");
+        let has_ended = "(!window.isOld && document.readyState === 'complete') || document.querySelector('.refusal')";
+        self.wait(&format!("the page after {script}"), has_ended);
     }
 
     /// Waits until an expression is true.

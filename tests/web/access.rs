@@ -4,20 +4,33 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
+use pannier_kit::browser::Browser;
 use pannier_kit::{TestAgent, program};
 
 use crate::{browser, check, script};
 
 /// Returns the agent, its address and the operator's token.
 pub fn remote_server() -> (TestAgent, String, String) {
+    remote_server_with("")
+}
+
+/// `client` are further lines of that block.
+pub fn remote_server_with(client: &str) -> (TestAgent, String, String) {
     // Requests to this address do not count as local.
-    let agent = TestAgent::start_persistent(
-        "bind_addr = \"192.0.2.1\"\nserver {\n  enabled = true\n  bootstrap_expect = 1\n}\nclient {\n  enabled = true\n}\n\
-         plugin \"raw_exec\" {\n  config {\n    enabled = true\n  }\n}\n",
-    );
+    let agent = TestAgent::start_persistent(&format!(
+        "bind_addr = \"192.0.2.1\"\nserver {{\n  enabled = true\n  bootstrap_expect = 1\n}}\nclient {{\n  enabled = true\n{client}\n}}\n\
+         plugin \"raw_exec\" {{\n  config {{\n    enabled = true\n  }}\n}}\n"
+    ));
     let home = format!("https://192.0.2.1:{}", agent.port);
     let operator = std::fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token").trim().to_owned();
     (agent, home, operator)
+}
+
+/// Ends on the overview.
+pub fn log_in(browser: &mut Browser, home: &str, token: &str) {
+    browser.call("Network.clearBrowserCookies", serde_json::json!({}));
+    browser.open(&format!("{home}/ui/login"));
+    browser.follow(&format!("document.querySelector('[name=token]').value = '{token}'; document.querySelector('.login button').click()"));
 }
 
 #[test]
@@ -59,7 +72,7 @@ fn from_elsewhere_a_token_opens_the_pages() {
     browser.open(&format!("{home}/ui/servers"));
     browser.evaluate("document.querySelector('details[id^=join] summary').click()");
     browser.follow("document.querySelector('details[open] button').click()");
-    assert!(browser.text().contains("pannier agent -join 192.0.2.1"), "{}", browser.text());
+    assert!(browser.text().contains("sudo ./pannier install -join 192.0.2.1"), "{}", browser.text());
     check(&mut browser, &home);
 
     // Local requests need no token, but pages of other sites are refused.

@@ -10,7 +10,10 @@ use crate::{HOSTILE, browser, check, picture, pictures, script};
 fn send(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
     browser.follow(&format!(
         "{{ const form = document.querySelector('form[action$=\"{action}\"]');
-            for (const [name, value] of {}) Object.assign(form.elements[name], {{value, checked: true}});
+            for (const [name, value] of {}) {{
+                const box = [...form.querySelectorAll('[type=checkbox]')].find((box) => box.name === name && box.value === value);
+                Object.assign(box ?? form.elements[name], {{value, checked: true}});
+            }}
             form.requestSubmit(); }}",
         json!(fields)
     ));
@@ -48,16 +51,16 @@ fn an_operator_gives_a_team_access_and_sees_that_in_the_audit_log() {
     look(&mut browser, "policy-error", "team:2");
     assert_eq!(browser.evaluate("document.querySelector('#rules').value"), rules);
     send(&mut browser, "save-policy", &[("rules", &rules.replace("raed", "read"))]);
-    look(&mut browser, "policies", "The policy was saved");
+    look(&mut browser, "policies", "Create a policy");
     browser.open(&format!("{home}/ui/administration/new-policy"));
     send(&mut browser, "save-policy", &[("name", "team")]);
     assert!(browser.text().contains("A policy with this name exists"), "{}", browser.text());
 
     browser.open(&format!("{home}/ui/administration/roles"));
-    send(&mut browser, "save-role", &[("name", "developers"), ("policy:team", "on")]);
+    send(&mut browser, "save-role", &[("name", "developers"), ("policy", "team")]);
     look(&mut browser, "roles", "developers");
     browser.open(&format!("{home}/ui/administration/tokens"));
-    send(&mut browser, "create-token", &[("name", "anna"), ("ttl", "8h"), ("role:developers", "on")]);
+    send(&mut browser, "create-token", &[("name", "anna"), ("ttl", "8h"), ("role", "developers")]);
     let secret = browser.evaluate("document.querySelector('.command').innerText.split('=')[1]").as_str().unwrap().to_owned();
     browser.open(&format!("{home}/ui/administration/tokens"));
     browser.evaluate("document.querySelector('details[id^=create-token]').open = true");
@@ -72,10 +75,10 @@ fn an_operator_gives_a_team_access_and_sees_that_in_the_audit_log() {
     look(&mut browser, "namespaces", "of 32 MiB");
 
     switch_user(&mut browser, &home, &operator);
-    for (page, action) in [("tokens", "delete-token"), ("policies/team", "delete-policy")] {
+    for (page, action, gone) in [("tokens", "delete-token", "anna"), ("policies/team", "delete-policy", HOSTILE)] {
         browser.open(&format!("{home}/ui/administration/{page}"));
         send(&mut browser, action, &[]);
-        assert!(browser.text().contains("was deleted"), "{}", browser.text());
+        assert!(!browser.text().contains(gone), "{}", browser.text());
     }
     browser.open(&format!("{home}/ui/audit"));
     look(&mut browser, "audit", "PUT /v1/acl/role");

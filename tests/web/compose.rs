@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 use crate::{browser, check, picture, pictures};
 
+const DEPLOY: &str = "document.querySelector('.plan button').click()";
+
 fn send(browser: &mut Browser, selector: &str, fields: &Value) {
     browser.follow(&format!(
         "{{ const form = document.querySelector({selector:?}); form.closest('details')?.setAttribute('open', '');
@@ -52,15 +54,14 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     shows(&mut browser, "New project shop");
     picture(&mut browser, pictures().as_deref(), "compose");
     check(&mut browser, &agent.address());
-    send(&mut browser, ".plan form", &json!({}));
-    assert_eq!(browser.evaluate("document.querySelector('p.done') === null"), true, "the release may still fail");
+    browser.follow(DEPLOY);
     agent.wait_count("shop", "running", 2);
     wait_for_release(&agent, "succeeded");
     assert_eq!(inside("web", "echo $PASSWORD"), "first key\n");
     assert!(agent.cli_ok(&["compose", "-p", "shop", "env", "list"]).contains("web"));
 
     browser.open(&format!("{}/ui/jobs/shop@default/project", agent.address()));
-    send(&mut browser, "form[action$=set-project-variables]", &json!({"variables": "KEY=second key"}));
+    send(&mut browser, "form[action$=set-project-variables]", &json!({"variables": "export KEY=second key # a comment"}));
     agent.wait("the new value", || inside("web", "echo $PASSWORD") == "second key\n");
     wait_for_release(&agent, "succeeded");
     send(&mut browser, "form[action$=set-project-variables]", &json!({"variables": "KEY=bad"}));
@@ -76,8 +77,8 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     picture(&mut browser, pictures().as_deref(), "project");
     check(&mut browser, &agent.address());
     send(&mut browser, "form[action$=open-host]", &json!({}));
-    shows(&mut browser, "reach the site again");
-    send(&mut browser, "details[id='restart-job group:web'] form", &json!({}));
+    assert_ne!(agent.get("/v1/ingress/routes")[0]["Maintenance"], true);
+    send(&mut browser, "details[id='restart-job web'] form", &json!({}));
     let restarts =
         |name: &str| agent.allocations("shop").iter().filter_map(|row| row["TaskStates"][name]["Restarts"].as_u64()).sum::<u64>();
     agent.wait("the restart", || restarts("web") == 1);
@@ -91,12 +92,21 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     agent.wait("the backup", || agent.get("/v1/volume/host/shop_data/backups")["Backups"][0].is_object() && is_idle());
     assert_eq!(restarts("db"), 0);
     inside("db", "echo later > /data/row");
-    for (name, expected) in [("shop", "needs the name of the volume"), ("shop_data", "The restore was started")] {
-        browser.open(&address);
-        picture(&mut browser, pictures().as_deref(), "volume");
-        send(&mut browser, "form[action$=restore-volume]", &json!({"name": name}));
-        shows(&mut browser, expected);
-    }
+    browser.open(&address);
+    picture(&mut browser, pictures().as_deref(), "volume");
+    let restore = |browser: &mut Browser, name: &str, outcome: &str| {
+        send(browser, "form[action$=restore-volume]", &json!({"name": name}));
+        browser.wait(outcome, &format!("document.querySelector('main').innerText.includes('{outcome}')"));
+    };
+    restore(&mut browser, "shop", "needs the name of the volume");
+
+    let has_condition = || agent.get("/v1/alerts").to_string().contains("restore-failed");
+    std::fs::rename(&target, target.with_extension("away")).unwrap();
+    restore(&mut browser, "shop_data", "The restore has failed");
+    assert!(has_condition());
+    std::fs::rename(target.with_extension("away"), &target).unwrap();
+    restore(&mut browser, "shop_data", "The volume got the backup");
+    assert!(!has_condition());
     agent.wait("the saved row", || inside("db", "cat /data/row") == "saved\n");
 }
 
@@ -127,7 +137,7 @@ fn a_project_is_edited_compared_and_rolled_back() {
     send(&mut browser, "form.editor", &json!({"source": file("new")}));
     inspect(&mut browser, "project-plan", "shop_old");
     browser.evaluate("document.querySelector('[name=switch_volumes]').checked = true");
-    send(&mut browser, ".plan form", &json!({}));
+    browser.follow(DEPLOY);
     wait_for_release(&agent, "succeeded");
 
     browser.open(&format!("{}/ui/projects/shop@default/releases/2", agent.address()));

@@ -43,7 +43,7 @@ fn a_variable_is_added_edited_and_deleted() {
     let list = format!("{}/ui/variables", agent.address());
     let send = |browser: &mut Browser, action: &str, fields: serde_json::Value| {
         browser.follow(&format!(
-            "{{ const form = document.querySelector('form[action$=\"{action}\"]');
+            "{{ const form = document.querySelector('form[action$=\"{action}\"]'); form.closest('details')?.setAttribute('open', '');
                 for (const [name, value] of Object.entries({fields})) form.elements[name].value = value;
                 form.requestSubmit(); }}"
         ));

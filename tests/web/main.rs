@@ -2,13 +2,16 @@
 
 mod access;
 mod administration;
+mod cluster;
 mod compose;
+mod forms;
 mod inspection;
 mod jobs;
 mod login;
 mod menu;
 mod phone;
 mod sources;
+mod updates;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -167,22 +170,25 @@ fn somebody_sees_what_is_wrong_and_acts() {
     // An open form stays open when the page is updated.
     browser.open(&format!("{home}jobs/web@default"));
     browser.evaluate("document.querySelector('details[id^=\"scale-job\"] summary').click()");
-    browser.evaluate("document.querySelector('details[open] input[name=count]').value = '3'");
+    browser.evaluate("document.querySelector('details[open] input[name=count]').select()");
+    browser.write("3");
     browser.evaluate("document.title = 'the same page'");
     agent.cli_ok(&["job", "stop", "-detach", "broken"]);
     agent.run_job(&script("web", 2, "echo again; sleep 1000"));
     browser.wait("the new version", "document.querySelector('main').innerText.includes('v1 ·')");
     assert_eq!(browser.evaluate("document.title"), "the same page");
-    assert!(browser.text().contains("pannier job scale web g COUNT"), "{}", browser.text());
-    // The page shows the same sentence before the deployment begins.
+    assert!(browser.text().contains("pannier job scale web g 3"), "{}", browser.text());
     agent.wait("the deployment", || {
         let deployment = agent.get("/v1/job/web/deployment");
         deployment["JobVersion"] == 1 && deployment["Status"] == "successful"
     });
-    browser.wait("the end of the deployment", "document.querySelector('details[open]').innerText.includes('The count is 2 now')");
-    picture(&mut browser, pictures.as_deref(), "job-scale");
     browser.follow("document.querySelector('details[open] button').click()");
-    browser.wait("the sentence on what was done", "document.querySelector('.done')");
+    assert!(browser.text().contains("the job has changed since"), "{}", browser.text());
+    // The browser logs the status of the refusal as an error.
+    browser.errors.clear();
+    picture(&mut browser, pictures.as_deref(), "job-scale");
+    browser.evaluate("document.querySelector('.changed button').click()");
+    browser.follow("document.querySelector('details[open] button').click()");
     agent.wait_count("web", "running", 3);
 
     for (path, name) in [
@@ -312,7 +318,8 @@ fn the_keyboard_alone_is_enough() {
     let index = browser.evaluate("document.body.dataset.index");
     browser.wait("a newer page", &format!("document.body.dataset.index !== {index}"));
     assert_eq!(browser.evaluate("document.activeElement.innerText"), "Promote");
-    enter(&mut browser, "the promotion", "document.querySelector('.done').innerText.includes('promoted')");
+    enter(&mut browser, "the promotion", "location.pathname === '/ui/jobs/shop@default'");
+    assert_eq!(agent.get("/v1/job/shop/deployment")["TaskGroups"]["g"]["Promoted"], true);
 
     tab_to(&mut browser, "e.innerText === 'Nodes'");
     enter(&mut browser, "the nodes", "location.pathname === '/ui/clients'");
@@ -321,7 +328,7 @@ fn the_keyboard_alone_is_enough() {
     tab_to(&mut browser, "e.innerText === 'Drain…'");
     browser.press("Enter");
     tab_to(&mut browser, "e.localName === 'button' && e.closest('details[open]')");
-    enter(&mut browser, "the drain", "document.querySelector('.done').innerText.includes('drained')");
+    enter(&mut browser, "the drain", "/draining|ineligible/.test(document.querySelector('.title').innerText)");
 }
 
 /// `scripts/bench-ui` measures this with more jobs, for longer, and on a release build.
@@ -378,6 +385,6 @@ fn a_job_is_planned_before_it_runs() {
     }
     browser.follow("document.querySelector('.plan button.go').click()");
     agent.wait_count("web", "running", 2);
-    assert!(browser.text().contains("The job was accepted."));
+    assert_eq!(browser.evaluate("location.pathname"), "/ui/jobs/web@default");
     check(&mut browser, &agent.address());
 }

@@ -29,7 +29,7 @@ fn a_source_shows_its_commit_drift_and_failure() {
         check(&mut browser, &agent.address());
         picture(&mut browser, pictures().as_deref(), name);
     }
-    for (action, text) in [("force", "synced"), ("pause", "is paused"), ("resume", "synced again"), ("delete", "was deleted")] {
+    for (action, text) in [("force", "synced"), ("pause", "paused"), ("resume", "Pause…"), ("delete", "blog")] {
         browser.evaluate(&format!("document.querySelector('details[id^={action}-source] summary').click()"));
         browser.follow("document.querySelector('details[open] button').click()");
         assert!(browser.text().contains(text) && !browser.text().contains("drifted"), "{action}: {}", browser.text());

@@ -14,6 +14,8 @@ pub enum Format {
     Compose,
     /// Values are taken as they are, with quotes and dollar signs.
     Raw,
+    /// Like `Compose`, where there is no shell from which a name without a value could take one.
+    Typed,
 }
 
 impl ProjectVariables {
@@ -34,6 +36,21 @@ impl ProjectVariables {
         let values = entries.into_iter().map(|(name, text)| (name, text.value));
         let changes = values.filter(|(name, value)| self.0.get(name) != Some(value)).collect();
         Ok((Self(changes), sources.into_problems()))
+    }
+
+    /// The entries of a text in the format of env files. A reference in it can only mean an earlier entry.
+    ///
+    /// # Errors
+    /// When it has a malformed line, or a reference to anything else: the value would silently lose that part.
+    pub fn parse(text: &str) -> Result<Self, Problems> {
+        let sources = Sources::new(Path::new("/"), None);
+        let mut entries = Variables::default();
+        read(Path::new("/variables"), text.as_bytes(), Format::Typed, &Variables::default(), &mut entries, &sources);
+        let problems = sources.into_problems();
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        Ok(Self(entries.into_iter().map(|(name, text)| (name, text.value)).collect()))
     }
 }
 
@@ -58,6 +75,10 @@ pub fn read(path: &Path, bytes: &[u8], format: Format, outer: &Variables, read: 
             _ if statement.trim().is_empty() || statement.starts_with('#') => None,
             _ if !is_name => {
                 sources.error(place, "this line does not begin with the name of a variable", "write `NAME=value`, or `#` before a comment");
+                None
+            }
+            None if format == Format::Typed => {
+                sources.error(place, "this line has no value", "write `NAME=value`");
                 None
             }
             None => {

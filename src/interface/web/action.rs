@@ -2,9 +2,11 @@
 
 use maud::{Html, html};
 
-use crate::components;
+use crate::command_line::CommandLine;
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
+use pannier_wire::types::namespace::Namespace;
 
 /// The beginnings of the names of actions that stop or delete something. Their buttons are never the primary one.
 const DESTRUCTIVE: [&str; 9] = ["stop", "purge", "delete", "fail", "drain", "collect", "restore", "cancel-release", "cancel-batch"];
@@ -17,7 +19,8 @@ pub struct Action<'a> {
     pub label: &'a str,
     /// A sentence that describes the effect.
     pub effect: String,
-    pub command: String,
+    pub command: CommandLine,
+    pub subject: Subject,
     pub hidden: &'a [(&'a str, &'a str)],
     /// Input fields.
     pub inputs: Option<Html>,
@@ -35,7 +38,8 @@ impl Action<'_> {
                 details class="action" id={ (self.name) " " (self.target) } {
                     summary class=[is_destructive.then_some("danger")] { (self.label) }
                     form method="post" action={ "/ui/do/" (self.name) } {
-                        input type="hidden" name="proof" value=(context.form_proof());
+                        (context.form_fields())
+                        (self.subject.fields(context))
                         @for (name, value) in self.hidden { input type="hidden" name=(name) value=(value); }
                         b { (label) }
                         p { (self.effect) }
@@ -44,7 +48,7 @@ impl Action<'_> {
                             button class=(if is_destructive { "danger" } else { "go" }) { (label) }
                             button class="cancel" type="reset" { "Cancel" }
                         }
-                        (components::command(&self.command))
+                        (self.command.render())
                     }
                 }
             }
@@ -55,6 +59,19 @@ impl Action<'_> {
 /// An input field with its label.
 pub fn field(label: &str, input: &Html) -> Html {
     html! { label { (label) " " (input) } " " }
+}
+
+/// Chooses among the namespaces for which `is_allowed` holds: at first `chosen`, or else `default`. It is hidden if there is no choice.
+pub fn namespace_field(context: &PageContext, chosen: &str, is_allowed: impl Fn(&str) -> bool) -> Html {
+    let names: Vec<String> = context.state.objects::<Namespace>().into_keys().filter(|name| is_allowed(name)).collect();
+    let selected = names.iter().map(String::as_str).min_by_key(|name| (*name != chosen, *name != "default")).unwrap_or("default");
+    html! {
+        @if names.len() > 1 {
+            (field("Namespace", &html! { select name="namespace" { @for name in &names { option value=(name) selected[name == selected] { (name) } } } }))
+        } @else {
+            input type="hidden" name="namespace" value=(selected);
+        }
+    }
 }
 
 /// For actions that need a token even on the agent's own machine. Users who have given one are not asked again.

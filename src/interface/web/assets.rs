@@ -30,8 +30,14 @@ impl Asset {
 pub static STYLE: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("style", "css", CSS, concat!(include_str!("assets/style.css"), include_str!("assets/pages.css"))));
 pub static LIVE: LazyLock<Asset> = LazyLock::new(|| Asset::new("live", "js", JAVASCRIPT, include_str!("assets/live.js")));
-pub static KEYS: LazyLock<Asset> =
-    LazyLock::new(|| Asset::new("keys", "js", JAVASCRIPT, concat!(include_str!("assets/keys.js"), include_str!("assets/charts.js"))));
+pub static KEYS: LazyLock<Asset> = LazyLock::new(|| {
+    Asset::new(
+        "keys",
+        "js",
+        JAVASCRIPT,
+        concat!(include_str!("assets/keys.js"), include_str!("assets/charts.js"), include_str!("assets/forms.js")),
+    )
+});
 pub static LOGIN: LazyLock<Asset> = LazyLock::new(|| Asset::new("login", "js", JAVASCRIPT, include_str!("assets/login.js")));
 pub static TERMINAL: LazyLock<Asset> = LazyLock::new(|| Asset::new("terminal", "js", JAVASCRIPT, include_str!("assets/terminal.js")));
 

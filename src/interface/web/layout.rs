@@ -1,15 +1,9 @@
-//! The layout that all pages share: navigation, the result of the last action, and a warning if the state is old.
-
-use std::time::Duration;
+//! The layout that all pages share: navigation, and a warning if the state is old.
 
 use maud::{DOCTYPE, Html, html};
 
 use crate::page_context::{PageContext, RequestError};
-use crate::{actions, assets, components, keys, navigation};
-use pannier_util::clock::Timestamp;
-
-/// Longer than an election takes.
-const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::{assets, components, keys, navigation};
 
 /// A whole page. `place`: the address of the menu's entry that it belongs to.
 pub fn page(context: &PageContext, title: &str, place: &str, content: &Html) -> Html {
@@ -17,32 +11,18 @@ pub fn page(context: &PageContext, title: &str, place: &str, content: &Html) -> 
     let body = html! {
         a class="skip" href="#content" { "Skip to content" }
         (navigation::render(context, place))
-        main id="content" {
+        main id="content" class=[context.lost_contact.as_ref().map(|_| "stale")] {
             div class="top row" {
                 @if let Some(parent) = parent { span { a href=(parent.link(context)) { (parent.name) } " / " (title) } }
                 @else if let Some(namespace) = context.namespace() { span { "Namespace " (namespace) } }
                 small class="end" id="freshness" role="status" {}
             }
-            (age(context))
-            @if let Some(text) = actions::done(&context.done) { p class="done" role="status" { (text) } }
+            @if let Some(lost) = &context.lost_contact { (lost.warning()) }
             (content)
         }
         (keys::list(context))
     };
     document(title, Some(context.state.index()), &body)
-}
-
-/// A warning if the state may be old.
-fn age(context: &PageContext) -> Html {
-    let age = (context.site.staleness)();
-    html! {
-        @if age > LEADER_CONTACT_TIMEOUT {
-            p class="old" role="status" {
-                (components::state("no leader")) " This server has had no contact with a leader since " (components::time(Timestamp::now() - age))
-                ". The page may be out of date. Running tasks continue, but nothing new is placed. " a href="/ui/servers" { "Servers" }
-            }
-        }
-    }
 }
 
 /// `index` is the index of the state that the page shows. `None` for pages that are not updated.
@@ -75,12 +55,12 @@ pub fn missing(context: &PageContext) -> Html {
     page(context, "Not found", "", &content)
 }
 
-/// The response to a form that the API refused, with its error.
+/// The response to a form that was refused. The script shows the error in the form instead, and gives that these hidden fields.
 pub fn refused(context: &PageContext, rejection: &RequestError) -> Html {
     let content = html! {
         h1 { "Request refused" }
-        pre class="output" tabindex="0" { (rejection.message) }
-        p { "Nothing was changed. Go back to correct the request, or open the " a href="/ui/" { "overview" } "." }
+        div id="refusal" { pre class="output" tabindex="0" { (rejection.message) } (context.form_fields()) }
+        p { "Go back to correct the request, or open the " a href="/ui/" { "overview" } "." }
     };
     still(context, "Refused", "", &content)
 }

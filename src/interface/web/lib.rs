@@ -9,6 +9,7 @@ mod assets;
 mod charts;
 #[cfg(test)]
 mod cluster_tests;
+mod command_line;
 mod components;
 mod failing_jobs;
 mod features;
@@ -26,8 +27,11 @@ mod output;
 mod page_context;
 mod pages;
 mod project_api;
+mod quorum;
 mod restarts;
 mod routes;
+mod sent_forms;
+mod subject;
 mod terminal;
 #[cfg(test)]
 mod test_states;
@@ -44,6 +48,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::Html;
 use serde::Deserialize;
 
+pub use actions::NAMES as ACTIONS;
 pub use login::{forwarding_page, login_page, one_time_token_page};
 pub use page_context::{ApiHandler, Site, Viewer};
 pub use routes::{DeniedByApi, LOGIN, LOGOUT, OIDC_CALLBACK, SessionRoute, is_own_page, is_page, page_paths, router};

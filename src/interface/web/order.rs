@@ -83,6 +83,11 @@ impl<'a> Order<'a> {
     }
 }
 
+/// Whether a name passes the filter of a list, in any letter case.
+pub fn has_part(name: &str, part: &str) -> bool {
+    part.is_empty() || name.to_lowercase().contains(&part.trim().to_lowercase())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

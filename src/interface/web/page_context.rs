@@ -8,16 +8,20 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use futures_util::future::BoxFuture;
+use maud::{Html, html};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::failing_jobs::FailingJobs;
+use crate::quorum::LostContact;
+use crate::sent_forms::{FormDigest, SentForms};
 use pannier_api::renderer::Renderer;
 use pannier_api::{MISSING_CAPABILITY_HEADER, Remote, VisibleState};
 use pannier_auth::Principal;
-use pannier_state::Store;
+use pannier_state::{State, Store};
 use pannier_util::query_string;
+use pannier_util::random::random_u128;
 use pannier_wire::types::alert::Condition;
 
 /// Handles a request to the HTTP API, including the check of permissions.
@@ -29,6 +33,8 @@ pub type Staleness = Arc<dyn Fn() -> Duration + Send + Sync>;
 /// Maximum size of an API response that a page uses, in bytes.
 const MAX_RESPONSE_SIZE: usize = 32 << 20;
 
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The data that all requests share.
 pub struct Site {
     pub store: Arc<Store>,
@@ -38,11 +44,12 @@ pub struct Site {
     pub form_key: [u8; 32],
     pub(crate) renderer: Arc<Renderer>,
     pub(crate) failing_jobs: FailingJobs,
+    pub(crate) sent_forms: Arc<SentForms>,
 }
 
 impl Site {
     pub fn new(store: Arc<Store>, api: ApiHandler, staleness: Staleness, form_key: [u8; 32], renderer: Arc<Renderer>) -> Arc<Self> {
-        Arc::new(Self { store, api, staleness, form_key, renderer, failing_jobs: FailingJobs::default() })
+        Arc::new(Self { store, api, staleness, form_key, renderer, failing_jobs: FailingJobs::default(), sent_forms: Arc::default() })
     }
 }
 
@@ -94,18 +101,26 @@ pub struct PageContext {
     pub site: Arc<Site>,
     pub state: VisibleState,
     pub viewer: Viewer,
-    /// The name of the action that redirected here.
-    pub done: String,
+    /// The same state, for decisions. Pages show only what [`Self::state`] has.
+    pub(crate) unfiltered: Arc<State>,
+    /// Set while the state may be old.
+    pub(crate) lost_contact: Option<Arc<LostContact>>,
+    /// The forms of this page send it, so that the same form can be told from an equal one.
+    form_id: u128,
+    /// The form that is being carried out.
+    pub(crate) sent_form: Option<FormDigest>,
     parameters: Vec<(String, String)>,
     /// Whether a user waits for the page. Updates in the background have more time.
     is_navigation: bool,
+    /// The script has asked for the page, to update one that is open.
+    pub(crate) is_update: bool,
     remote: Option<Remote>,
     /// Empty, except after [`Self::with_conditions`].
     pub(crate) conditions: Arc<[Condition]>,
 }
 
 /// An error of the API.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct RequestError {
     pub status: StatusCode,
@@ -128,16 +143,24 @@ impl FromRequestParts<Arc<Site>> for PageContext {
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Self::Rejection> {
         let query = parts.uri.query().unwrap_or_default();
         let viewer = Viewer::of(&parts.extensions);
-        Ok(Self {
+        let state = site.store.load();
+        let is_for = |kind: &str| parts.headers.get("sec-fetch-dest").is_some_and(|destination| destination == kind);
+        let mut context = Self {
             site: Arc::clone(site),
-            state: VisibleState::new(site.store.load(), viewer.principal.clone()),
+            state: VisibleState::new(Arc::clone(&state), viewer.principal.clone()),
             viewer,
-            done: query_string::raw_value(query, "done").unwrap_or_default().to_owned(),
+            unfiltered: state,
+            lost_contact: None,
+            form_id: random_u128(),
+            sent_form: None,
             parameters: query_string::parse(query).unwrap_or_default(),
-            is_navigation: parts.headers.get("sec-fetch-dest").is_some_and(|destination| destination == "document"),
+            is_navigation: is_for("document"),
+            is_update: is_for("empty"),
             remote: parts.extensions.get().cloned(),
             conditions: Arc::default(),
-        })
+        };
+        context.lost_contact = LostContact::find(&context).await.map(Arc::new);
+        Ok(context)
     }
 }
 
@@ -208,13 +231,29 @@ impl PageContext {
         } else {
             Vec::new()
         };
+        let id = self.sent_form.filter(|_| !method.is_safe()).map(|form| request_id(form, &method, path, &body));
+        let is_of_form = id.is_some();
         let mut request = Request::new(Body::from(body));
+        request.headers_mut().extend(id.map(|id| (HeaderName::from_static("x-pannier-request-id"), id)));
         *request.method_mut() = method;
         *request.uri_mut() = path.parse().map_err(|error| RequestError::bad(format!("{error}")))?;
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         // The API then refuses what it tolerates only for Nomad's clients, such as an empty policy.
         request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static("pannier/web"));
-        self.send(request).await
+        let response = self.send(request).await?;
+        if is_of_form {
+            self.catch_up_with(response.headers()).await;
+        }
+        Ok(response)
+    }
+
+    /// The next page shows this server's state, which must have the write.
+    async fn catch_up_with(&self, response: &HeaderMap) {
+        let Some(index) = response.get("x-nomad-index").and_then(|value| value.to_str().ok()?.parse::<u64>().ok()) else { return };
+        let store = &self.site.store;
+        let mut applied = store.watch_applied();
+        // A page that is behind updates itself.
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, applied.wait_for(|_| store.load().index() >= index)).await;
     }
 
     /// Sends a request to the API with the viewer's token.
@@ -256,6 +295,19 @@ impl PageContext {
         let digest = Sha256::new().chain_update(self.site.form_key).chain_update(token).finalize();
         hex::encode(&digest[..16])
     }
+
+    /// The hidden fields of every form that [`crate::actions`] carries out.
+    pub fn form_fields(&self) -> Html {
+        html! {
+            input type="hidden" name="proof" value=(self.form_proof());
+            input type="hidden" name="form" value=(format!("{:032x}", self.form_id));
+        }
+    }
+}
+
+fn request_id(form: FormDigest, method: &Method, path: &str, body: &[u8]) -> HeaderValue {
+    let digest = Sha256::new().chain_update(form).chain_update(format!("{method} {path} ")).chain_update(body).finalize();
+    HeaderValue::try_from(hex::encode(digest)).expect("hexadecimal digits are valid in a header")
 }
 
 #[cfg(test)]

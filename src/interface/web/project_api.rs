@@ -42,17 +42,8 @@ pub async fn release(context: &PageContext, key: &JobKey, number: u64) -> Result
     read(context, address(key, &format!("/release/{number}"))).await
 }
 
-pub async fn submit(context: &PageContext, key: &JobKey, request: &ReleaseRequest) -> Result<ReleaseResponse, RequestError> {
-    let response = Box::pin(submit_in_turn(context, key, request)).await?;
-    // The next page shows this server's state, which may lack a new project.
-    let store = &context.site.store;
-    let mut applied = store.watch_applied();
-    let _ = tokio::time::timeout(READ_TIMEOUT, applied.wait_for(|_| store.load().index() >= response.index)).await;
-    Ok(response)
-}
-
 /// The API's `wait` would also wait for the end of the release, which the project's page shows instead.
-async fn submit_in_turn(context: &PageContext, key: &JobKey, request: &ReleaseRequest) -> Result<ReleaseResponse, RequestError> {
+pub async fn submit(context: &PageContext, key: &JobKey, request: &ReleaseRequest) -> Result<ReleaseResponse, RequestError> {
     let mut attempts = 1;
     loop {
         let result = context.call(Method::PUT, &address(key, "/releases"), request).await;

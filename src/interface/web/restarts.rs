@@ -7,6 +7,7 @@ use maud::{Html, html};
 use crate::action::Action;
 use crate::components::{self, Severity};
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
@@ -29,9 +30,10 @@ pub fn render(context: &PageContext, key: &JobKey) -> Html {
 fn card(context: &PageContext, key: &JobKey, restart: &JobRestart, may_continue: bool) -> Html {
     let hidden = [("namespace", &*key.namespace), ("job", &*key.id)];
     let action = |name: &'static str, label: &'static str, effect: String, flag: &str| {
-        let command = format!("pannier job restart {flag} {}", components::job_arguments(key));
+        let command = format!("pannier job restart {flag} {}", components::job_arguments(key)).into();
         let needs = (Capability::AllocLifecycle, Resource::Job(key));
-        Action { name, target: &key.id, label, effect, command, hidden: &hidden, inputs: None, needs }.render(context)
+        Action { name, target: &key.id, label, effect, command, subject: Subject::Job(key.clone()), hidden: &hidden, inputs: None, needs }
+            .render(context)
     };
     let is_requested = restart.cause == RestartCause::Request;
     let actions = html! {

@@ -9,14 +9,16 @@ use serde::Deserialize;
 
 use crate::action::{Action, field};
 use crate::actions::refused;
+use crate::command_line::CommandLine;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
+use crate::subject::Subject;
 use crate::{assets, layout};
 use pannier_api::exec_socket;
 use pannier_auth::Capability;
 use pannier_model::{AllocId, Allocation, TaskRunState};
-use pannier_util::shell::quoted;
+use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::exec::{ExecOutputFrame, ExecStream};
 
 /// Most images contain it.
@@ -34,17 +36,23 @@ pub fn action(context: &PageContext, row: &Allocation) -> Html {
         @else { @for task in &running { input type="hidden" name="task" value=(task); } }
         (field("Command", &html! { input name="command" value=(SHELL) size="30" required autocapitalize="off" spellcheck="false"; }))
     };
+    let command = CommandLine::new(exec_command(row));
     let action = Action {
         name: "open-terminal",
         target: &id,
         label: "Terminal…",
         effect: "Runs a command in the task, and shows its terminal. The command ends when you leave the page.".to_owned(),
-        command: format!("pannier alloc exec -it {} {SHELL}", row.id.short()),
+        command: command.optional("-task", "task").text(&row.id.short()).verbatim("command", SHELL),
+        subject: Subject::None,
         hidden: &[("allocation", &id)],
         inputs: Some(inputs),
         needs: (Capability::AllocExec, crate::pages::allocations::resource(row)),
     };
     html! { @if !running.is_empty() { (action.render(context)) } }
+}
+
+fn exec_command(row: &Allocation) -> String {
+    format!("pannier alloc exec -it{}", namespace_flag(&row.job.key.namespace))
 }
 
 /// The page with the terminal. It is the response to a form with a proof, so a link from another site cannot run a command.
@@ -62,7 +70,7 @@ pub fn page(context: &PageContext, form: &Form) -> Result<Html, RequestError> {
         div class="terminal" data-address=(address) {}
         p class="filter" { button id="again" type="button" hidden { "Again" } " " span id="ended" role="status" {} }
         p class="aside" { "Shift+Tab moves the focus out of the terminal. Command:" }
-        (components::command(&format!("pannier alloc exec -it -task {} {} {text}", quoted(task), id.short())))
+        (components::command(&format!("{} -task {} {} {text}", exec_command(row), quoted(task), id.short())))
         script src=(assets::TERMINAL.address()) type="module" {}
     };
     Ok(layout::still(context, &format!("{task} of {}", row.name()), "/ui/jobs", &content))

@@ -302,28 +302,28 @@ async fn a_form_of_a_page_is_a_request_of_the_api() {
     assert!(asked.lock().unwrap().is_empty(), "nothing is done for a form of another site");
 
     for (name, fields, expected, leads_to) in [
-        ("stop-job", "namespace=prod&job=a%2Fb", "DELETE /v1/job/a%2Fb?namespace=prod ", "/ui/jobs/a/b@prod?done=stop-job"),
+        ("stop-job", "namespace=prod&job=a%2Fb", "DELETE /v1/job/a%2Fb?namespace=prod ", "/ui/jobs/a/b@prod"),
         (
             "scale-job",
             "namespace=default&job=web&group=g&count=3",
             "PUT /v1/job/web/scale?namespace=default {\"Count\":3",
-            "/ui/jobs/web@default?done=scale-job",
+            "/ui/jobs/web@default",
         ),
         (
             "disable-node",
             "node=00000000-0000-0000-0000-000000000001",
             "PUT /v1/node/00000000-0000-0000-0000-000000000001/eligibility ",
-            "/ui/clients/00000000-0000-0000-0000-000000000001?done=disable-node",
+            "/ui/clients/00000000-0000-0000-0000-000000000001",
         ),
         (
             "bring-back-node",
             "node=00000000-0000-0000-0000-000000000001",
             "PUT /v1/operator/rebalance {\"Pack\":false,\"DryRun\":false,\"KeepSingle\":true}",
-            "/ui/clients/00000000-0000-0000-0000-000000000001?done=bring-back-node",
+            "/ui/clients/00000000-0000-0000-0000-000000000001",
         ),
-        ("collect-garbage", "", "PUT /v1/system/gc ", "/ui/servers?done=collect-garbage"),
+        ("collect-garbage", "", "PUT /v1/system/gc ", "/ui/servers"),
     ] {
-        let (response, text) = send(&site, post(name, format!("proof={proof}&{fields}"))).await;
+        let (response, text) = send(&site, post(name, format!("proof={proof}&form=1&{fields}"))).await;
         assert_eq!(
             (response.status(), response.headers().get(header::LOCATION).map(|to| to.to_str().unwrap())),
             (StatusCode::SEE_OTHER, Some(leads_to)),
@@ -332,7 +332,8 @@ async fn a_form_of_a_page_is_a_request_of_the_api() {
         let last = asked.lock().unwrap().pop().unwrap();
         assert!(last.starts_with(expected), "{name}: {last}");
     }
-    let (response, text) = send(&site, post("scale-job", format!("proof={proof}&namespace=default&job=web&group=g&count=many"))).await;
+    let (response, text) =
+        send(&site, post("scale-job", format!("proof={proof}&form=1&namespace=default&job=web&group=g&count=many"))).await;
     assert_eq!(response.status(), StatusCode::BAD_REQUEST);
     assert!(text.contains("has to be a number"), "{text}");
 }
@@ -367,7 +368,7 @@ async fn a_terminal_opens_for_a_form_alone() {
     let site = site(state, &asked);
     let (_, page) = send(&site, Request::get("/ui/servers").body(Body::empty()).unwrap()).await;
     let proof = page.split("name=\"proof\" value=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
-    let form = format!("proof={proof}&allocation={id}&task=t&command=sh+-c+%27a+b%27");
+    let form = format!("proof={proof}&form=1&allocation={id}&task=t&command=sh+-c+%27a+b%27");
     let (response, page) = send(&site, Request::post("/ui/do/open-terminal").body(Body::from(form)).unwrap()).await;
     assert_eq!(response.status(), StatusCode::OK, "{page}");
     assert!(page.contains("command=%5B%22sh%22%2C%22-c%22%2C%22a%20b%22%5D"), "{page}");

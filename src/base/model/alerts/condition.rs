@@ -75,19 +75,21 @@ kinds! {
     StartsFailing "starts-failing" 2,
     SiteWaiting "site-waiting" 0,
     NodeOutdated "node-outdated" 1,
+    RestoreFailed "restore-failed" 5,
+    MoveFailed "move-failed" 5,
 }
 
 impl ConditionKind {
     /// An alert is stored with its kind, and servers below this format level cannot read it.
     pub fn level(self) -> u32 {
-        if self == Self::NodeOutdated { 19 } else { 18 }
+        if matches!(self, Self::NodeOutdated | Self::RestoreFailed | Self::MoveFailed) { 19 } else { 18 }
     }
 
     /// The other kinds are warnings: nothing has stopped working yet.
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
-            && !matches!(self, Self::OpenToLocalUsers | Self::StartsFailing | Self::NodeOutdated)
+            && !matches!(self, Self::OpenToLocalUsers | Self::StartsFailing | Self::NodeOutdated | Self::RestoreFailed | Self::MoveFailed)
             && !matches!(self, Self::ApprovalNeeded | Self::DataUnprotected | Self::NodeReverted | Self::WindowsMissed)
             && !matches!(
                 self,

@@ -24,6 +24,9 @@ const EMPTIED: &str = "the volume is empty, but its last backup has data, so thi
 pub const PAUSED: &str = "the backups are paused, because they would go to the targets of the cluster whose state was recovered \
                           here. If that cluster is out of service, run `pannier operator resume`";
 
+/// The error of a run that a user has cancelled.
+pub const CANCELLED: &str = "it was cancelled";
+
 /// The state lists only the newest backups of a repository.
 pub(super) const MAX_LISTED: usize = 200;
 

@@ -19,6 +19,7 @@ mod sites;
 mod standbys;
 mod start_failures;
 mod volume_copies;
+mod volume_operations;
 mod volumes;
 mod waiting_boxes;
 
@@ -77,6 +78,7 @@ impl Conditions {
         machines::add_server_disks(&mut found, observations);
         maintenance::add(&mut found, state, now);
         volume_copies::add(&mut found, state);
+        volume_operations::add(&mut found, state, now);
         waiting_boxes::add(&mut found, state);
         standbys::add(&mut found, state, now);
         batches::add(&mut found, state, now);

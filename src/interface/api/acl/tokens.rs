@@ -14,7 +14,6 @@ use pannier_model::{RoleId, Text, TokenId};
 use pannier_state::objects::Write;
 use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;
-use pannier_util::go_duration;
 use pannier_wire::TOKEN_NOT_FOUND;
 use pannier_wire::types::acl::{AclRoleLink, AclToken};
 
@@ -181,7 +180,8 @@ fn role_id(state: &State, link: &AclRoleLink) -> Result<RoleId, ApiError> {
 
 fn requested_ttl(request: &AclToken) -> Result<Option<Duration>, ApiError> {
     let text = Some(request.expiration_ttl.as_str()).filter(|text| !text.is_empty());
-    text.map(go_duration::parse).transpose().map_err(|error| ApiError::bad_request(format!("ExpirationTTL: {error}")))
+    let invalid = |text| ApiError::bad_request(format!("ExpirationTTL: {text:?} is no duration, such as 8h or 30d"));
+    text.map(|text| pannier_wire::days::parse(text).ok_or_else(|| invalid(text))).transpose()
 }
 
 fn expiry(request: &AclToken) -> Result<Option<Timestamp>, ApiError> {

@@ -5,6 +5,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::job_report::ProblemKind;
 use pannier_model::source::{Source, SourceJob};
 use pannier_model::{JobKey, Text};
+use pannier_state::projects::VersionName;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::source as api;
 
@@ -55,12 +56,26 @@ impl VisibleState {
                 id: id.to_string(),
                 file: job.file.to_string(),
                 commit: job.commit.to_string(),
+                running_commit: self.restored_commit(&key).filter(|commit| *commit != job.commit).unwrap_or_default().to_string(),
                 status: self.status_in_source(source, id, job).to_owned(),
                 diff: shows_diff.then(|| serde_json::from_str(&job.diff).ok()).flatten(),
             });
         }
         self.mark_failed_release(source, &mut shown.status);
         Some(shown)
+    }
+
+    /// The commit of the earlier version or release that a rollback has restored.
+    pub fn restored_commit(&self, key: &JobKey) -> Option<Text> {
+        let job = self.job(key)?;
+        let target = job.release.as_ref()?.revert.as_ref()?.target;
+        if let Some(project) = job.project_key()
+            && let VersionName::Release(number) = self.state.content_name(key, job.version)
+        {
+            return self.state.releases_of_project(&project).find(|release| release.number == number)?.commit.clone();
+        }
+        let versions = self.state.job_versions(key);
+        versions.iter().find(|earlier| earlier.version == target)?.submitter.as_ref()?.commit.clone()
     }
 
     /// A source is not synced while the last finished release of one of its projects has failed.

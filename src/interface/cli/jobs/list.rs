@@ -13,7 +13,7 @@ use pannier_model::condition::ConditionKind;
 use pannier_model::newest_runs::NewestRuns;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::namespace_flag;
-use pannier_wire::types::agent::{AgentMember, ServerMembers};
+use pannier_wire::types::agent::ServerMembers;
 use pannier_wire::types::alert::Condition;
 use pannier_wire::types::job::JobListStub;
 use pannier_wire::types::node::{NodeListStub, REVOKED};
@@ -142,27 +142,12 @@ fn server_problems(ServerMembers { members, server_name, .. }: &ServerMembers, c
     // A member's name ends with its region.
     let is_planned = |name: &str| name.rsplit_once('.').is_some_and(|(name, _)| planned_absences(conditions).any(|row| row.name == name));
     let failed_servers = members.iter().filter(|member| member.status == MemberStatus::Failed && !is_planned(&member.name));
-    let failed_servers: Vec<String> = failed_servers.map(|member| bad(&failed_server(member, server_name))).collect();
+    let failed_servers: Vec<String> = failed_servers.map(|member| bad(&member.describe_failure(server_name))).collect();
     if failed_servers.is_empty() && members.len() == 2 {
         let problem = bad("the cluster has only 2 servers and stops if one fails: start the missing one, or add another");
         return format!("{problem}\n  pannier token join create -role server");
     }
     failed_servers.join("\n")
-}
-
-/// Describes a server that does not answer the server `asker`.
-fn failed_server(member: &AgentMember, asker: &str) -> String {
-    let AgentMember { name, addr, port, .. } = member;
-    match member.tags.get(AgentMember::REACHED_BY) {
-        Some(witness) => format!(
-            "the link from server {asker} to {name} at {addr} is broken, although {witness} reaches it: check the network and the \
-             firewalls between them (TCP port {port})"
-        ),
-        None => format!(
-            "server {name} at {addr} does not answer: start its agent, or check the network; if it has another address now, restart it \
-             with `-join` and the address of {asker}"
-        ),
-    }
 }
 
 /// The problem of the node whose agent serves the local view.

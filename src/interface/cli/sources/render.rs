@@ -51,7 +51,7 @@ pub fn status(source: &Source, style: Style, now: Timestamp) -> String {
     }
     let mut jobs = Table::new(["Job", "Status", "Commit", "File"]);
     for job in &source.jobs {
-        jobs.row([(&job.id).into(), Cell::status(&job.status), short_commit(&job.commit).into(), (&job.file).into()]);
+        jobs.row([(&job.id).into(), Cell::status(&job.status), job.shown_commit().into(), (&job.file).into()]);
     }
     if !jobs.is_empty() {
         text += &section(style, "Jobs", &jobs.render(style));
@@ -74,6 +74,7 @@ fn facts(source: &Source, now: Timestamp) -> Pairs {
     if let Some(commit) = &source.commit {
         pairs.add("Commit", format!("{} {} ({})", short_commit(&commit.id), commit.subject, commit.author));
         pairs.add("Applied", time::ago(commit.apply_time, now));
+        pairs.add_some("Runs instead", &source.running_instead());
     }
     for (name, value) in source.facts() {
         pairs.add_some(name, &value);

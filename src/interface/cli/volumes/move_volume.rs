@@ -77,7 +77,7 @@ impl MoveArgs {
             super::local_snapshots::warn_of_loss(&client, &row.volume_ids).await;
         }
         if self.cancel || self.detach {
-            show(self.json, &row, || if self.cancel { status(&row) } else { headline(&row) })?;
+            show(self.json, &row, || if self.cancel { status(&row) } else { row.headline() })?;
         } else {
             let row = follow(&client, row, self.json).await?;
             if self.json {
@@ -108,7 +108,7 @@ async fn follow(client: &Client, mut row: VolumeMove, as_json: bool) -> anyhow::
     let has_bar = !as_json && Stream::Error.is_terminal();
     let (mut index, mut printed) = (0, None);
     if !as_json && !row.is_settled() {
-        print(&format!("{}. Ctrl-C stops monitoring, but the move continues", headline(&row)))?;
+        print(&format!("{}. Ctrl-C stops monitoring, but the move continues", row.headline()))?;
     }
     while !row.is_settled() {
         if !as_json && printed.replace(status(&row)) != Some(status(&row)) {
@@ -139,15 +139,6 @@ fn redraw(has_bar: bool, line: &str) {
     }
 }
 
-fn subject(row: &VolumeMove) -> String {
-    let names: Vec<String> = row.volume_names.iter().map(|name| format!("{name:?}")).collect();
-    format!("volume{} {}", if names.len() == 1 { "" } else { "s" }, names.join(", "))
-}
-
-fn headline(row: &VolumeMove) -> String {
-    format!("Moving {} from node {:?} to {:?}", subject(row), row.source_node_name, row.target_node_name)
-}
-
 fn progress(row: &VolumeMove) -> String {
     if row.pass == 0 || matches!(row.phase, MovePhase::Stopping | MovePhase::Done) {
         return String::new();
@@ -157,32 +148,7 @@ fn progress(row: &VolumeMove) -> String {
 }
 
 fn status(row: &VolumeMove) -> String {
-    let (subject, source, target) = (subject(row), &row.source_node_name, &row.target_node_name);
-    let error = printable(&row.error);
-    match row.services {
-        None | Some(MovedServices::Working) => {}
-        Some(MovedServices::Starting) => return format!("waiting for its services to work on node {target:?}"),
-        Some(MovedServices::Returning) => return format!("moving back to node {source:?}, because {error}"),
-        Some(MovedServices::Returned) => {
-            return format!("The move of {subject} was undone, and node {source:?} has the newest data: {error}");
-        }
-        Some(MovedServices::Failed) => return format!("Moved {subject} to node {target:?}, but {error}"),
-    }
-    match row.phase {
-        MovePhase::Copying if !row.awaited_job_id.is_empty() => {
-            format!("copying the data; job {:?} has to finish first", row.awaited_job_id)
-        }
-        MovePhase::Copying => "copying the data while it is in use".to_owned(),
-        MovePhase::Stopping => "stopping the allocations that use it".to_owned(),
-        MovePhase::Finishing => "copying the last changes".to_owned(),
-        MovePhase::Done => {
-            let (size, seconds) = (human_size(row.total_bytes), (row.modify_time - row.hold_time).max(0) as f64 / 1e9);
-            let skipped = if row.skipped == 0 { String::new() } else { format!(" Sockets and devices left out: {}.", row.skipped) };
-            format!("Moved {subject} to node {target:?}: {size}, held for {seconds:.1}s.{skipped} Node {source:?} keeps its copy for a day")
-        }
-        MovePhase::Failed => format!("The move of {subject} failed, and the data stays on node {source:?}: {error}"),
-        MovePhase::Cancelled => format!("The move of {subject} was cancelled, and the data stays on node {source:?}"),
-    }
+    printable(&row.status())
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Actions on alert channels and silences.
 
 use axum::http::Method;
+use maud::html;
 use serde_json::{Value, json};
 
 use super::{Outcome, unknown};
 use crate::components::encoded_segment;
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
-use crate::pages;
+use crate::{layout, pages};
 
 pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
     let channel = || form.needed("name").map(|name| format!("/v1/alerts/channel/{}", encoded_segment(name.trim())));
@@ -34,5 +35,9 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         _ => return Err(unknown(name)),
     };
     context.call::<Value>(method, &path, &body).await?;
+    if name == "test-channel" {
+        let content = html! { h1 { "The test message was delivered" } p { a href=(pages::alerts::ADDRESS) { "Alerts" } } };
+        return Ok(Outcome::Shown(layout::still(context, "Test", pages::alerts::ADDRESS, &content)));
+    }
     Ok(Outcome::Back(pages::alerts::ADDRESS.to_owned()))
 }

@@ -24,7 +24,9 @@ pub async fn join(context: &PageContext, form: &Form) -> Result<Outcome, Request
     let request = JoinTokenRequest { role: role.to_owned(), ttl: "1h".to_owned(), uses: Some(uses), site: None };
     let made: JoinTokenInfo = with_token(context, form).call(Method::PUT, "/v1/operator/join-tokens", &request).await?;
     let address = pages::servers::leader_address(context).await.unwrap_or_else(|| "SERVER".to_owned());
-    let command = format!("pannier agent -join {} -token {}", quoted(&address), quoted(made.token.as_deref().unwrap_or_default()));
+    let flags = if role == "server" { " -server -client" } else { "" };
+    let command =
+        format!("sudo ./pannier install{flags} -join {} -token {}", quoted(&address), quoted(made.token.as_deref().unwrap_or_default()));
     let content = html! {
         h1 { "Add a " (role) }
         p { "Run this command on the new machine. It is shown only once. It is valid until " (made.expires_at) " for " (made.uses_left) @if made.uses_left == 1 { " machine." } @else { " machines." } }

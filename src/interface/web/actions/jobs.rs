@@ -48,7 +48,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         "retry-steps-job" => put(at("/retry"), json!({})).await?,
         "launch-job" => put(at("/periodic/force"), Value::Null).await?,
         "restart-job" => {
-            let groups = form.get("group").strip_prefix("group:").map(str::to_owned).into_iter().collect();
+            let groups = Vec::from_iter(form.has("group").then(|| form.get("group").to_owned()));
             let request = JobRestartRequest { groups, ..JobRestartRequest::default() };
             put(at("/restart"), json!(request)).await?
         }

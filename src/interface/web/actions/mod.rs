@@ -13,98 +13,125 @@ mod sources;
 mod variables;
 mod volumes;
 
+use axum::Extension;
 use axum::extract::Path;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::Html;
 
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
-use crate::{layout, page, terminal};
+use crate::subject::Subject;
+use crate::{DeniedByApi, layout, page, terminal};
 
 /// The response to a form.
+#[derive(Clone)]
 pub enum Outcome {
-    /// A redirect to the page of the changed object.
+    /// A redirect to the page of the changed object, which shows the outcome from the state.
     Back(String),
-    /// A page that is shown once.
+    /// A page with what the state does not have.
     Shown(Html),
 }
 
-/// Messages by the name of the action. URLs contain only the name, so that a link cannot put its own text into a page.
-///
-/// A deployment or rollback of a project has none: its page shows the release, which may fail while the message stays.
-const DONE: &[(&str, &str)] = &[
-    ("stop-job", "The job is being stopped."),
-    ("purge-job", "The job was purged."),
-    ("start-job", "The job is being started."),
-    ("scale-job", "The count was changed."),
-    ("revert-job", "The earlier version was registered again."),
-    ("restart-job", "The instances are being restarted one at a time."),
-    ("continue-restart-job", "The restart goes on."),
-    ("cancel-restart-job", "The restart was cancelled."),
-    ("retry-job", "The job was evaluated again."),
-    ("retry-steps-job", "What had failed or was skipped is being repeated."),
-    ("launch-job", "The job was launched."),
-    ("run-job", "The job was accepted."),
-    ("cancel-batch", "The batch was cancelled."),
-    ("retry-batch", "The runs are being repeated."),
-    ("promote", "The deployment was promoted."),
-    ("skip-windows", "The deployment passes over its windows."),
-    ("fail", "The deployment was marked as failed."),
-    ("pause", "The deployment is paused."),
-    ("resume", "The deployment continues."),
-    ("save-variable", "The variable was saved."),
-    ("delete-variable", "The variable was deleted."),
-    ("restart-allocation", "The tasks are being restarted."),
-    ("stop-allocation", "The instance is being replaced."),
-    ("signal-allocation", "The signal was sent."),
-    ("drain-node", "The node is being drained."),
-    ("maintain-node", "The maintenance has begun."),
-    ("close-host", "Visitors get the maintenance page."),
-    ("open-host", "Visitors reach the site again."),
-    ("set-project-variables", "The variables were stored. If a release from this form fails, the old values return."),
-    ("cancel-release", "The release was cancelled."),
-    ("create-source", "The source was created."),
-    ("undrain-node", "The node takes work again."),
-    ("bring-back-node", "The node takes work again, and the load is evened out."),
-    ("hold-node", "The node is held."),
-    ("release-node", "The hold has ended."),
-    ("enable-node", "The node is eligible for new instances."),
-    ("disable-node", "The node is ineligible for new instances."),
-    ("back-up-volume", "The backup was started."),
-    ("restore-volume", "The restore was started."),
-    ("move-volume", "The move was started."),
-    ("switch-volume", "The switch was started."),
-    ("cancel-switch-volume", "The switch was cancelled."),
-    ("fail-over-volume", "The standby is taking over."),
-    ("add-channel", "The channel was added."),
-    ("test-channel", "The test message was delivered."),
-    ("remove-channel", "The channel was removed."),
-    ("add-silence", "The silence has begun."),
-    ("remove-silence", "The silence has ended."),
-    ("sync-source", "The sync was started."),
-    ("force-source", "The sync was started."),
-    ("pause-source", "The source is paused."),
-    ("resume-source", "The source is synced again."),
-    ("delete-source", "The source was deleted."),
-    ("collect-garbage", "Garbage is being collected."),
-    ("delete-token", "The token was deleted."),
-    ("save-policy", "The policy was saved."),
-    ("delete-policy", "The policy was deleted."),
-    ("save-role", "The role was saved."),
-    ("delete-role", "The role was deleted."),
-    ("log-out", "You are logged out."),
+/// All actions. The tests in a browser go through this list.
+pub const NAMES: &[&str] = &[
+    "add-channel",
+    "add-silence",
+    "back-up-volume",
+    "bring-back-node",
+    "cancel-backup-volume",
+    "cancel-batch",
+    "cancel-release",
+    "cancel-restart-job",
+    "cancel-switch-volume",
+    "close-host",
+    "collect-garbage",
+    "continue-restart-job",
+    "create-source",
+    "create-token",
+    "delete-policy",
+    "delete-role",
+    "delete-source",
+    "delete-token",
+    "delete-variable",
+    "disable-node",
+    "drain-node",
+    "edit-variable",
+    "enable-node",
+    "fail",
+    "fail-over-volume",
+    "force-source",
+    "hold-node",
+    "join",
+    "launch-job",
+    "maintain-node",
+    "move-volume",
+    "open-host",
+    "open-terminal",
+    "pause",
+    "pause-source",
+    "promote",
+    "purge-job",
+    "release-node",
+    "remove-channel",
+    "remove-silence",
+    "restart-allocation",
+    "restart-job",
+    "restore-volume",
+    "resume",
+    "resume-source",
+    "retry-batch",
+    "retry-job",
+    "retry-steps-job",
+    "revert-job",
+    "roll-back-project",
+    "save-policy",
+    "save-role",
+    "save-variable",
+    "scale-job",
+    "set-project-variables",
+    "show-variable",
+    "signal-allocation",
+    "skip-windows",
+    "start-job",
+    "stop-allocation",
+    "stop-job",
+    "switch-volume",
+    "sync-source",
+    "test-channel",
+    "undrain-node",
 ];
-
-/// The message for the action that led to a page.
-pub fn done(name: &str) -> Option<&'static str> {
-    DONE.iter().find(|(known, _)| *known == name).map(|(_, text)| *text)
-}
 
 /// `POST /ui/do/{name}`.
 pub async fn act(context: PageContext, Path(name): Path<String>, body: String) -> Response {
-    match execute(&context, &name, &body).await {
-        Ok(Outcome::Back(address)) => Redirect::to(&format!("{address}?done={name}")).into_response(),
+    if !NAMES.contains(&name.as_str()) {
+        return refused(&context, &unknown(&name));
+    }
+    let action = name.clone();
+    let work = move |context, form| async move {
+        Subject::check(&context, &form)?;
+        Box::pin(execute(&context, &action, &form)).await
+    };
+    carry_out(context, &name, &body, work).await
+}
+
+/// Checks that a form comes from a page of this site, and does its `work` once.
+pub async fn carry_out<F>(mut context: PageContext, name: &str, body: &str, work: impl FnOnce(PageContext, Form) -> F) -> Response
+where
+    F: Future<Output = Result<Outcome, RequestError>> + Send + 'static,
+{
+    let form = match checked(&context, body) {
+        Ok(form) => form,
+        Err(rejection) => return refused(&context, &rejection),
+    };
+    let digest = form.digest(name);
+    context.sent_form = Some(digest);
+    match context.site.sent_forms.once(digest, Box::pin(work(context.clone(), form))).await {
+        Ok(Outcome::Back(address)) => Redirect::to(&address).into_response(),
         Ok(Outcome::Shown(markup)) => page(markup),
+        Err(rejection) if rejection.status == StatusCode::FORBIDDEN => {
+            (Extension(DeniedByApi), refused(&context, &rejection)).into_response()
+        }
         Err(rejection) => refused(&context, &rejection),
     }
 }
@@ -113,47 +140,42 @@ pub fn refused(context: &PageContext, rejection: &RequestError) -> Response {
     (rejection.status, page(layout::refused(context, rejection))).into_response()
 }
 
-async fn execute(context: &PageContext, name: &str, body: &str) -> Result<Outcome, RequestError> {
-    let form = checked(context, body)?;
+async fn execute(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
     match name {
-        "promote" | "skip-windows" | "fail" | "pause" | "resume" => jobs::change_deployment(context, name, &form).await,
-        "cancel-batch" | "retry-batch" => Box::pin(batches::change(context, name, &form)).await,
+        "promote" | "skip-windows" | "fail" | "pause" | "resume" => jobs::change_deployment(context, name, form).await,
+        "cancel-batch" | "retry-batch" => Box::pin(batches::change(context, name, form)).await,
         "collect-garbage" => cluster::collect_garbage(context).await,
-        "open-terminal" => terminal::page(context, &form).map(Outcome::Shown),
-        "close-host" | "open-host" => hosts::change(context, name, &form).await,
-        "set-project-variables" => Box::pin(projects::set_variables(context, &form)).await,
-        "cancel-release" => Box::pin(projects::cancel(context, &form)).await,
-        "roll-back-project" => Box::pin(projects::roll_back(context, &form)).await,
-        "create-source" => Box::pin(sources::create(context, &form)).await,
-        "join" => cluster::join(context, &form).await,
-        "create-token" => access::create_token(context, &form).await,
-        "save-policy" => access::save_policy(context, &form).await,
-        "save-role" => access::save_role(context, &form).await,
-        "delete-token" | "delete-policy" | "delete-role" => access::delete(context, name, &form).await,
-        _ if name.ends_with("-channel") || name.ends_with("-silence") => alerts::change(context, name, &form).await,
-        _ if name.ends_with("-source") => sources::change(context, name, &form).await,
-        _ if name.ends_with("-job") => jobs::change(context, name, &form).await,
-        _ if name.ends_with("-allocation") => allocations::change(context, name, &form).await,
-        _ if name.ends_with("-variable") => variables::change(context, name, &form).await,
-        _ if name.ends_with("-volume") => volumes::change(context, name, &form).await,
-        _ if name.ends_with("-node") => nodes::change(context, name, &form).await,
+        "open-terminal" => terminal::page(context, form).map(Outcome::Shown),
+        "close-host" | "open-host" => hosts::change(context, name, form).await,
+        "set-project-variables" => Box::pin(projects::set_variables(context, form)).await,
+        "cancel-release" => Box::pin(projects::cancel(context, form)).await,
+        "roll-back-project" => Box::pin(projects::roll_back(context, form)).await,
+        "create-source" => Box::pin(sources::create(context, form)).await,
+        "join" => cluster::join(context, form).await,
+        "create-token" => access::create_token(context, form).await,
+        "save-policy" => access::save_policy(context, form).await,
+        "save-role" => access::save_role(context, form).await,
+        "delete-token" | "delete-policy" | "delete-role" => access::delete(context, name, form).await,
+        _ if name.ends_with("-channel") || name.ends_with("-silence") => alerts::change(context, name, form).await,
+        _ if name.ends_with("-source") => sources::change(context, name, form).await,
+        _ if name.ends_with("-job") => jobs::change(context, name, form).await,
+        _ if name.ends_with("-allocation") => allocations::change(context, name, form).await,
+        _ if name.ends_with("-variable") => variables::change(context, name, form).await,
+        _ if name.ends_with("-volume") => volumes::change(context, name, form).await,
+        _ if name.ends_with("-node") => nodes::change(context, name, form).await,
         _ => Err(unknown(name)),
     }
 }
 
-/// Parses a form, and checks that it comes from a page of this site.
-pub fn checked(context: &PageContext, body: &str) -> Result<Form, RequestError> {
+fn checked(context: &PageContext, body: &str) -> Result<Form, RequestError> {
     let form = Form::parse(body)?;
-    if form.get("proof") != context.form_proof() {
-        return Err(RequestError {
-            status: axum::http::StatusCode::FORBIDDEN,
-            message: "nothing was done: the form is not from a page of this agent, or you have logged in anew since. Load its page again"
-                .to_owned(),
-        });
+    if form.get("proof") != context.form_proof() || !form.has("form") {
+        let message = "Nothing was done: the form is not from a page of this agent, or you have logged in anew since. Send it again.";
+        return Err(RequestError { status: StatusCode::FORBIDDEN, message: message.to_owned() });
     }
     Ok(form)
 }
 
 fn unknown(name: &str) -> RequestError {
-    RequestError { status: axum::http::StatusCode::NOT_FOUND, message: format!("there is no action {name:?}") }
+    RequestError { status: StatusCode::NOT_FOUND, message: format!("there is no action {name:?}") }
 }

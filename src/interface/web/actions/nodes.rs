@@ -10,6 +10,7 @@ use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
 use pannier_model::NodeId;
 use pannier_util::go_duration;
+use pannier_wire::days;
 use pannier_wire::types::fleet::NodeHoldRequest;
 use pannier_wire::types::node::{DrainSpec, NodeDrainRequest, NodeEligibilityRequest};
 use pannier_wire::types::rebalance::RebalanceRequest;
@@ -33,7 +34,8 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
             ("drain", json!(request))
         }
         "hold-node" => {
-            let duration = go_duration::parse(form.needed("duration")?.trim()).map_err(|error| RequestError::bad(error.to_string()))?;
+            let duration = days::parse(form.needed("duration")?.trim());
+            let duration = duration.ok_or_else(|| RequestError::bad("write the duration like 8h or 3d"))?;
             let duration = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
             ("hold", json!(NodeHoldRequest { reason: form.needed("reason")?.to_owned(), duration }))
         }

@@ -21,7 +21,7 @@ pub async fn create(context: &PageContext, form: &Form) -> Result<Outcome, Reque
     // The settings are checked before a secret is stored.
     context.open(Method::PUT, &address, &SourceRequest { settings: settings.clone(), replace: false, paused: token.is_some() }).await?;
     if let Some(token) = token {
-        settings.credentials = format!("sources/{name}");
+        settings.credentials = free_path(context, namespace, name);
         let items: Items = [("username", text("username")), ("password", token)]
             .into_iter()
             .filter(|(_, value)| !value.is_empty())
@@ -31,7 +31,7 @@ pub async fn create(context: &PageContext, form: &Form) -> Result<Outcome, Reque
         if let Err(error) = context.open(Method::PUT, &variable, &json!({ "Items": items })).await {
             context.open(Method::DELETE, &address, &()).await?;
             // The body of a conflict is the variable, with its secrets.
-            let exists = || RequestError::bad(format!("the variable {} exists: delete it, or choose another name", settings.credentials));
+            let exists = || RequestError::bad(format!("the variable {} has just been created: try again", settings.credentials));
             return Err(if error.status == StatusCode::CONFLICT { exists() } else { error });
         }
         context.open(Method::PUT, &address, &SourceRequest { settings, replace: true, paused: false }).await?;
@@ -39,6 +39,17 @@ pub async fn create(context: &PageContext, form: &Form) -> Result<Outcome, Reque
     }
     context.open(Method::PUT, &format!("{address}/sync"), &()).await?;
     Ok(Outcome::Back(sources::address(name)))
+}
+
+/// A deleted source leaves its variable, which is never overwritten.
+fn free_path(context: &PageContext, namespace: &str, source: &str) -> String {
+    let mut path = format!("sources/{source}");
+    let mut number = 1;
+    while context.unfiltered.variable(namespace, &path).is_some() {
+        number += 1;
+        path = format!("sources/{source}-{number}");
+    }
+    path
 }
 
 pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {

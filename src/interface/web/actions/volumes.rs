@@ -22,7 +22,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
     }
     let node_id = form.get("node").to_owned();
     let (path, body) = match name {
-        "back-up-volume" => (format!("volume/host/{id}/backup"), Value::Null),
+        "back-up-volume" | "cancel-backup-volume" => (format!("volume/host/{id}/backup"), Value::Null),
         "move-volume" => (format!("volume/host/{id}/move"), json!(VolumeMoveRequest { node_id, dry_run: false })),
         "switch-volume" | "fail-over-volume" => {
             (format!("volume/host/{id}/failover"), json!(FailoverRequest { node_id, force: loses_data }))
@@ -38,7 +38,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         }
         _ => return Err(unknown(name)),
     };
-    let method = if name == "cancel-switch-volume" { Method::DELETE } else { Method::PUT };
+    let method = if name.starts_with("cancel-") { Method::DELETE } else { Method::PUT };
     context.call::<Value>(method, &format!("/v1/{path}?namespace={}", encoded_segment(&volume.namespace)), &body).await?;
     Ok(Outcome::Back(format!("{ADDRESS}/{id}")))
 }

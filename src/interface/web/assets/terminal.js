@@ -440,5 +440,11 @@ new ResizeObserver(() => {
 }).observe(element);
 setInterval(() => say({}), HEARTBEAT);
 // Ctrl+W deletes a word in shells, but closes the page in browsers.
-addEventListener("beforeunload", (event) => { if (socket.readyState === WebSocket.OPEN) event.preventDefault(); });
-connect();
+addEventListener("beforeunload", (event) => { if (socket?.readyState === WebSocket.OPEN) event.preventDefault(); });
+// A reload, or a step back to this page, must not run the command again.
+if (/** @type {PerformanceNavigationTiming} */ (performance.getEntriesByType("navigation")[0]).type === "navigate") connect();
+else {
+  screen = new Screen(...size(), send);
+  ended.textContent = "The command was not run again.";
+  again.hidden = false;
+}

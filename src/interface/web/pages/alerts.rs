@@ -6,10 +6,12 @@ use maud::{Html, html};
 
 use super::{ingress, volumes};
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::components::{self, Severity};
 use crate::layout;
 use crate::page_context::PageContext;
 use crate::pages::allocations::logs::time_parameter;
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_model::alert::WebhookFormat;
@@ -69,7 +71,8 @@ pub async fn render(context: &PageContext) -> Html {
 
 fn condition_table(context: &PageContext, conditions: &[Condition]) -> Html {
     if conditions.is_empty() {
-        return components::empty("Nothing is wrong.", &html! {});
+        let text = if context.lost_contact.is_some() { "This server knows of no problem." } else { "Nothing is wrong." };
+        return components::empty(text, &html! {});
     }
     let rows = html! {
         @for condition in conditions.iter().take(MAX_SHOWN) {
@@ -118,12 +121,14 @@ fn add_silence(context: &PageContext, condition: &Condition) -> Html {
         (field("For", &html! { input name="for" value="1h" required; }))
         (field("Comment", &html! { input name="comment"; }))
     };
+    let command = CommandLine::new(format!("pannier alert silence add{namespace} -{name} {}", quoted(value)));
     Action {
         name: "add-silence",
         target: &format!("{} {} {}", condition.kind, condition.namespace, condition.name),
         label: "Silence…",
         effect: format!("For this time, no channel is told about the {name} {value}."),
-        command: format!("pannier alert silence add{namespace} -{name} {} -for 1h", quoted(value)),
+        command: command.required("-for", "for", "DURATION").optional("-comment", "comment"),
+        subject: Subject::None,
         hidden: &[("namespace", condition.namespace.as_str()), (name, value.as_str())],
         inputs: Some(inputs),
         needs,
@@ -137,8 +142,9 @@ fn channel_table(context: &PageContext, channels: &[AlertChannel]) -> Html {
         return components::empty("Nobody is told when something breaks.", &help);
     }
     let action = |name, label, effect: &str, verb: &str, channel: &str| {
-        let (effect, command) = (effect.to_owned(), format!("pannier alert {verb} {channel}"));
-        Action { name, target: channel, label, effect, command, hidden: &[("name", channel)], inputs: None, needs: FOR_OPERATORS }
+        let (effect, command) = (effect.to_owned(), format!("pannier alert {verb} {}", quoted(channel)).into());
+        let subject = Subject::Channel(channel.into());
+        Action { name, target: channel, label, effect, command, subject, hidden: &[("name", channel)], inputs: None, needs: FOR_OPERATORS }
             .render(context)
     };
     let removal = |channel: &AlertChannel| match channel.open_incidents {
@@ -178,12 +184,15 @@ fn add_channel(context: &PageContext) -> Html {
         (field("Routing key, for PagerDuty", &html! { input type="password" name="routing-key" autocomplete="off"; }))
         (field("Only this namespace", &html! { input name="namespace"; }))
     };
+    let command = CommandLine::new("pannier alert channel add").required("", "name", "NAME").text("-webhook URL");
+    let command = command.optional("-format", "format").optional("-chat", "chat");
     Action {
         name: "add-channel",
         target: "",
         label: "Add a webhook…",
         effect: "Alerts are posted to this URL. It is stored encrypted. The command also adds mail, jobs and heartbeats.".to_owned(),
-        command: "pannier alert channel add ops -webhook URL".to_owned(),
+        command: command.switch("-routing-key KEY", "routing-key").optional("-namespace", "namespace"),
+        subject: Subject::None,
         hidden: &[],
         inputs: Some(inputs),
         needs: FOR_OPERATORS,
@@ -202,7 +211,8 @@ fn silence_table(context: &PageContext, silences: &[Silence]) -> Html {
             target: &silence.id,
             label: "End…",
             effect: "What is still wrong is then sent.".to_owned(),
-            command: format!("pannier alert silence remove {}", silence.id),
+            command: format!("pannier alert silence remove {}", silence.id).into(),
+            subject: Subject::None,
             hidden: &[("id", silence.id.as_str())],
             inputs: None,
             needs: if namespace.is_empty() { FOR_OPERATORS } else { (Capability::SubmitJob, Resource::AnyIn(namespace)) },

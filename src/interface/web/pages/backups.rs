@@ -5,7 +5,7 @@ use maud::{Html, html};
 use crate::components::{self, Severity};
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
-use pannier_wire::types::backup::BackupStatus;
+use pannier_wire::types::backup::{Backup, BackupStatus};
 
 /// The state of the last backup, for a cell.
 pub fn summary(status: Option<&BackupStatus>) -> Html {
@@ -19,6 +19,10 @@ pub fn summary(status: Option<&BackupStatus>) -> Html {
             Some((_, Some(last))) => { (components::state("saved")) span class="quiet" { " · " (components::time(Timestamp(last.time))) } }
         }
     }
+}
+
+pub fn short_id(backup: &Backup) -> &str {
+    backup.id.get(..8).unwrap_or(&backup.id)
 }
 
 /// `arguments` select the volume on the command line.
@@ -36,7 +40,6 @@ pub fn section(status: Option<&BackupStatus>, arguments: &str) -> Html {
     };
     let facts = [
         ("Last backup", html! { (summary(Some(status))) @if let Some(problem) = status.problem() { p { (problem) } } }),
-        ("In progress", html! { @if let Some(run) = &status.run { @if run.restore { "a restore: " } @else { "a backup: " } (run.step) } }),
         ("Next backup", time(status.next_time, components::future_time)),
         ("Verified", time(status.verify_time, components::time)),
         ("Retention", html! { @if let Some(pending) = &status.pending_retention { (pending.message) } }),
@@ -53,7 +56,7 @@ pub fn section(status: Option<&BackupStatus>, arguments: &str) -> Html {
             (components::table(&headings, &html! {
                 @for backup in status.backups.iter().rev() {
                     tr {
-                        td { code { (backup.id.get(..8).unwrap_or(&backup.id)) } }
+                        td { code { (short_id(backup)) } }
                         td { (components::time(Timestamp(backup.time))) }
                         td class="number wide" { (backup.files) }
                         td class="number" { (human_size(backup.bytes)) }

@@ -3,14 +3,16 @@
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use crate::{components, layout};
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
 use pannier_model::verdict::Verdict;
 use pannier_model::{Job, JobKey};
 use pannier_util::clock::Timestamp;
-use pannier_util::shell::quoted;
+use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::ingress::{IngressCertificate, IngressRoute};
 
 pub const ADDRESS: &str = "/ui/routes";
@@ -81,12 +83,15 @@ fn maintenance(context: &PageContext, route: &IngressRoute, back: &str) -> Html 
     let key = JobKey::new(route.namespace.as_str(), route.job_id.as_str());
     let hidden = [("host", route.host.as_str()), ("namespace", &route.namespace), ("back", back)];
     let action = |name, label, effect: &str, flag: &str, inputs| {
-        let (command, needs) =
-            (format!("pannier ingress maintenance {flag}{}", quoted(&route.host)), (Capability::RegisterJob, Resource::Job(&key)));
-        Action { name, target: &route.address, label, effect: effect.to_owned(), command, hidden: &hidden, inputs, needs }.render(context)
+        let command = CommandLine::new(format!("pannier ingress maintenance{}{flag}", namespace_flag(&route.namespace)));
+        let command = command.optional("-message", "message").for_each_word("-allow", "exempt").text(&quoted(&route.host));
+        let subject = Subject::Host { namespace: route.namespace.as_str().into(), name: route.host.as_str().into() };
+        let needs = (Capability::RegisterJob, Resource::Job(&key));
+        Action { name, target: &route.address, label, effect: effect.to_owned(), command, subject, hidden: &hidden, inputs, needs }
+            .render(context)
     };
     if route.maintenance {
-        return action("open-host", "End the maintenance…", "All visitors reach the site again.", "-end ", None);
+        return action("open-host", "End the maintenance…", "All visitors reach the site again.", " -end", None);
     }
     let inputs = html! {
         (field("Message", &html! { input name="message"; }))

@@ -6,7 +6,7 @@ use maud::{Html, html};
 
 use crate::components;
 use pannier_api::VisibleState;
-use pannier_model::{Allocation, Node};
+use pannier_model::{Allocation, JobType, Node};
 
 /// Only the newest are shown.
 const MAX_SHOWN: usize = 100;
@@ -14,6 +14,8 @@ const MAX_SHOWN: usize = 100;
 pub fn render(state: &VisibleState, node: &Node) -> Html {
     let mut left: Vec<&Arc<Allocation>> =
         state.allocations_on_node(node.id).filter(|row| row.desired_transition.migrate && row.is_server_terminal()).collect();
+    // No other node takes over the instance of a system job.
+    left.retain(|row| state.job(&row.job.key).is_none_or(|job| !matches!(job.job_type, JobType::System | JobType::SysBatch)));
     left.sort_by_key(|row| (std::cmp::Reverse(row.modify_index), row.index));
     if left.is_empty() {
         return html! {};
@@ -29,6 +31,7 @@ pub fn render(state: &VisibleState, node: &Node) -> Html {
                         td { a href={ "/ui/clients/" (next.node_id) } { (next.node_name) } }
                         td { (components::allocation(next.id)) " " (components::instance(state, next)) }
                     }
+                    None if state.job(&row.job.key).is_none_or(|job| job.stop) => { td { "its job is stopped" } td {} }
                     None => { td { "not placed yet" } td {} }
                 }
             }

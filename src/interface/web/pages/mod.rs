@@ -25,6 +25,7 @@ pub mod sites;
 pub mod sources;
 pub mod variables;
 mod volume_actions;
+mod volume_operations;
 pub(crate) mod volumes;
 
 use std::sync::Arc;
@@ -188,7 +189,7 @@ pub fn all() -> Vec<Page> {
         Page::new(
             variables::NEW,
             VariablesList,
-            get(|context: PageContext| async move { page(variables::form::render(&context, &variables::form::Draft::default(), "")) }),
+            get(|context: PageContext| async move { page(variables::form::render(&context, &variables::form::Draft::new(&context), "")) }),
         ),
         Page::new("/ui/servers", OperatorRead, get(|context: PageContext| async move { page(servers::render(&context).await) })),
         Page::new(namespaces::ADDRESS, ANY_VIEWER, get(|context: PageContext| async move { page(namespaces::render(&context)) })),

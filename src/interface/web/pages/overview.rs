@@ -41,7 +41,7 @@ fn content(context: &PageContext, conditions: &[Condition], usage: Option<&Usage
         (problems::of_cluster(context, conditions))
         @for deployment in waiting.iter().take(MAX_SHOWN) { (promotion(context, deployment)) }
         @if waiting.len() > MAX_SHOWN { p { a href="/ui/jobs?status=deploying" { (waiting.len() - MAX_SHOWN) " more deployments wait for promotion" } } }
-        @if conditions.is_empty() && waiting.is_empty() && has_jobs {
+        @if conditions.is_empty() && waiting.is_empty() && has_jobs && context.lost_contact.is_none() {
             (components::lead(Severity::Good, "No problems", &html! { "Nothing fails, and no deployment waits for you." }, &html! {}, &html! {}))
         }
         @if !state.allows(Capability::ReadJob, Resource::Cluster) { (own_part(context, has_jobs)) }

@@ -28,9 +28,11 @@ const MAX_RECENT: usize = 4;
 /// Features that the cluster does not use have no figure.
 pub fn figures(context: &PageContext, conditions: &[Condition], usage: &Usage) -> Html {
     let state = &context.state;
+    // Without a leader, nobody notices that a node or an instance has failed.
+    let is_current = context.lost_contact.is_none();
     let figures = html! {
-        @if state.allows(Capability::NodeRead, Resource::Any) { (of_nodes(state)) }
-        @if state.allows(Capability::ReadJob, Resource::Any) { (of_jobs(state, conditions)) }
+        @if is_current && state.allows(Capability::NodeRead, Resource::Any) { (of_nodes(state)) }
+        @if is_current && state.allows(Capability::ReadJob, Resource::Any) { (of_jobs(state, conditions)) }
         (of_requests(usage))
         (of_backups(state))
         (of_certificates(state))

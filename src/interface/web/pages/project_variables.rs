@@ -6,12 +6,15 @@ use axum::http::StatusCode;
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::components::{self, encoded, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_compose::ProjectVariables;
-use pannier_util::shell::quoted;
+use pannier_model::JobKey;
+use pannier_util::shell::namespace_flag;
 use pannier_wire::types::variable::Variable;
 
 pub type Items = BTreeMap<String, String>;
@@ -28,18 +31,18 @@ pub async fn read(context: &PageContext, namespace: &str, path: &str) -> Result<
     }
 }
 
-/// The lines of the field `variables`. No error quotes a line, which may have a secret.
+/// The field `variables`, read like the file of `compose env set @FILE`. No error quotes a line, which may have a secret.
 pub fn given(form: &Form) -> Result<Items, RequestError> {
-    let mut items = Items::new();
-    let lines = form.get("variables").lines().map(str::trim).enumerate();
-    for (index, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
-        let pair =
-            line.split_once('=').map(|(name, value)| (name.trim(), value.trim())).filter(|(name, _)| ProjectVariables::is_name(name));
-        let (name, value) = pair.ok_or_else(|| RequestError::bad(format!("line {} of the variables is not NAME=value", index + 1)))?;
-        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-        items.insert(name.to_owned(), unquoted.unwrap_or(value).to_owned());
+    let ProjectVariables(items) = ProjectVariables::parse(&form.get("variables").replace("\r\n", "\n")).map_err(|problems| {
+        let lines: Vec<String> = problems.iter().map(|problem| problem.render(false)).collect();
+        RequestError::bad(format!("{}\nA value in single quotes is taken as it is.", lines.join("\n")))
+    })?;
+    match items.keys().find(|name| !ProjectVariables::is_name(name)) {
+        Some(name) => {
+            Err(RequestError::bad(format!("{name} cannot be stored: a name has letters, digits and `_`, and does not begin with COMPOSE_")))
+        }
+        None => Ok(items),
     }
-    Ok(items)
 }
 
 /// With a `source`, the user can choose another project, and that source is synced afterwards.
@@ -49,12 +52,14 @@ pub fn action(context: &PageContext, namespace: &str, project: &str, source: Opt
         @else { input type="hidden" name="project" value=(project); }
         (field("NAME=value, one in each line", &html! { textarea name="variables" rows="3" required autocomplete="off" spellcheck="false" {} }))
     };
+    let command = CommandLine::new(format!("pannier compose env set{}", namespace_flag(namespace)));
     let action = Action {
         name: "set-project-variables",
         target: project,
         label: "Set variables…",
         effect: "Stores the values, and replaces the services that have them in their environment or command.".to_owned(),
-        command: format!("pannier compose env set -p {} NAME=VALUE", quoted(project)),
+        command: command.required("-p", "project", "PROJECT").text("@variables.env"),
+        subject: Subject::Project(JobKey::new(namespace, project)),
         hidden: &[("namespace", namespace), ("source", source.unwrap_or_default())],
         inputs: Some(inputs),
         needs: (Capability::VariablesWrite, Resource::Variable { namespace, path: &ProjectVariables::path(project) }),
@@ -64,14 +69,23 @@ pub fn action(context: &PageContext, namespace: &str, project: &str, source: Opt
 
 pub async fn section(context: &PageContext, namespace: &str, project: &str) -> Html {
     let path = ProjectVariables::path(project);
-    let content = if context.state.allows(Capability::VariablesRead, Resource::Variable { namespace, path: &path }) {
-        match read(context, namespace, &path).await.map(|found| found.items.unwrap_or_default()) {
-            Ok(items) if items.is_empty() => components::empty("The cluster keeps no variable for this project.", &html! {}),
-            Ok(items) => html! { p class="card pad" { @for name in items.keys() { code class="container" { (name) } " " } } },
-            Err(error) => components::empty(&error.message, &html! {}),
+    let content = match context.unfiltered.variable(namespace, &path) {
+        _ if !context.state.allows(Capability::VariablesRead, Resource::Variable { namespace, path: &path }) => {
+            components::empty("You may not read the variables.", &html! {})
         }
-    } else {
-        components::empty("You may not read the variables.", &html! {})
+        None => components::empty("The cluster keeps no variable for this project.", &html! {}),
+        Some(stored) => html! { p class="card pad" data-version=(stored.modify_index) { (names(context, namespace, &path).await) } },
     };
     components::section("Variables", "", &action(context, namespace, project, None), &content)
+}
+
+/// The audit log records each read of the secrets, so an update of the page does not read them.
+async fn names(context: &PageContext, namespace: &str, path: &str) -> Html {
+    if context.is_update {
+        return html! { "The variables have changed. Reload the page to see their names." };
+    }
+    match read(context, namespace, path).await {
+        Ok(found) => html! { @for name in found.items.unwrap_or_default().keys() { code class="container" { (name) } " " } },
+        Err(error) => html! { (error.message) },
+    }
 }

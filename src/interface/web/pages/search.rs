@@ -26,7 +26,7 @@ pub fn render(context: &PageContext) -> Html {
         html! { td { (components::job_name(&job.key)) } td { (components::state(state.job_condition(job).status.as_str())) } }
     });
     let mut nodes = state.nodes().filter(|node| reads_nodes && (is_named(&node.name) || has_id(&node.id))).map(|node| {
-        html! { td { (nodes::name(node)) } td { (nodes::status(node)) } }
+        html! { td { (nodes::name(node)) } td { (nodes::status(context, node)) } }
     });
     let mut instances = state.allocations().take_while(|_| may_be_id).filter(|row| has_id(&row.id)).map(|row| {
         html! { td { (components::allocation(row.id)) " " (components::job(&row.job.key)) } td { (components::state(components::instance_state(state, row))) } }
@@ -38,8 +38,12 @@ pub fn render(context: &PageContext) -> Html {
         let address = format!("/ui/variables?{}", components::query(&[("q", &variable.key.path), ("namespace", &variable.key.namespace)]));
         html! { td { a class="name" href=(address) { (variable.key.path) } } td class="quiet" { (variable.key.namespace) } }
     });
+    let mut batches = state.batches().filter(|batch| is_named(&batch.id)).map(|batch| {
+        html! { td { (components::batch(&batch.parent.namespace, &batch.id)) } td class="quiet" { (batch.parent.namespace) } }
+    });
     let found = html! {
         (results("Job", "State", &mut jobs))
+        (results("Batch", "Namespace", &mut batches))
         (results("Node", "State", &mut nodes))
         (results("Instance", "State", &mut instances))
         (results("Volume", "Namespace", &mut volumes))

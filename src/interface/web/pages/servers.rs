@@ -4,15 +4,21 @@ use axum::http::StatusCode;
 use maud::{Html, html};
 
 use crate::action::{Action, field, token_field};
+use crate::command_line::CommandLine;
 use crate::components::{self, Severity};
 use crate::layout;
 use crate::page_context::{PageContext, RequestError};
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_util::clock::Timestamp;
+use pannier_wire::types::agent::ServerMembers;
 use pannier_wire::types::operator::AutopilotHealth;
 
 pub async fn render(context: &PageContext) -> Html {
-    let health = health(context).await;
+    let content = match &context.lost_contact {
+        Some(lost) => members(&lost.servers),
+        None => health(context).await.map_or_else(|rejection| unavailable(&rejection), |health| servers(&health)),
+    };
     let joining = html! {
         (join(context, "client", "Add a node…", "Creates a join token that is valid for an hour, and shows the command to run on the new machine."))
         (join(context, "server", "Add a server…", "Creates a join token that is valid for an hour, and shows the command to run on the new machine. Three or five servers are recommended."))
@@ -22,25 +28,32 @@ pub async fn render(context: &PageContext) -> Html {
         target: "cluster",
         label: "Collect garbage…",
         effect: "Deletes finished jobs, instances, evaluations and deployments with their output, and empty nodes that are down. Running instances are not affected.".to_owned(),
-        command: "pannier system gc".to_owned(),
+        command: CommandLine::new("pannier system gc"),
+        subject: Subject::None,
         hidden: &[],
         inputs: None,
         needs: (Capability::ClusterManage, Resource::Cluster),
     };
     let content = html! {
         (components::title("Servers", &html! {}, &html! { (joining) (collect.render(context)) }))
-        @match &health {
-            Ok(health) => (servers(health)),
-            Err(rejection) => (components::lead(
-                Severity::Attention,
-                "The health of the servers is not available",
-                &html! { (rejection.message) },
-                &html! {},
-                &html! { p class="pad" { "The other pages show the last state that this server has received." } },
-            )),
-        }
+        (content)
     };
     layout::page(context, "Servers", "/ui/servers", &content)
+}
+
+fn unavailable(rejection: &RequestError) -> Html {
+    let note = html! { (rejection.message) };
+    components::lead(Severity::Attention, "The health of the servers is not available", &note, &html! {}, &html! {})
+}
+
+/// What this server knows without a leader.
+fn members(known: &ServerMembers) -> Html {
+    let rows = html! {
+        @for member in &known.members {
+            tr { td { b { (member.name) } } td { (components::state(member.status.as_str())) } td class="id text" { (member.addr) ":" (member.port) } }
+        }
+    };
+    components::section("Members", "", &html! {}, &components::table(&html! { th { "Server" } th { "State" } th { "Address" } }, &rows))
 }
 
 async fn health(context: &PageContext) -> Result<AutopilotHealth, RequestError> {
@@ -105,7 +118,8 @@ fn join(context: &PageContext, role: &'static str, label: &str, effect: &str) ->
         target: role,
         label,
         effect: effect.to_owned(),
-        command: format!("pannier token join create -role {role} -uses 1"),
+        command: CommandLine::new(format!("pannier token join create -role {role}")).optional("-uses", "uses"),
+        subject: Subject::None,
         hidden: &[("role", role)],
         inputs: Some(html! { (field("Machines", &uses)) (token_field(context)) }),
         needs: (Capability::ClusterManage, Resource::Cluster),

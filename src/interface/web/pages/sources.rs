@@ -2,12 +2,14 @@
 
 use maud::{Html, html};
 
-use crate::action::{Action, field};
+use crate::action::{Action, field, namespace_field};
+use crate::command_line::CommandLine;
 use crate::components::{self, Severity};
 use crate::layout;
 use crate::page_context::PageContext;
 use crate::pages::jobs::difference;
 use crate::pages::{ingress, project_variables};
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_model::source::SourceJobState;
@@ -35,7 +37,7 @@ pub fn list(context: &PageContext) -> Html {
                     @if source.settings.namespace != "default" { span class="quiet" { " " (source.settings.namespace) } }
                 }
                 td { (components::state(&source.status)) }
-                td class="text" { (commit(source)) }
+                td class="text" { (commit(source)) @if !source.running_instead().is_empty() { ". Runs instead: " (source.running_instead()) } }
                 td class="extra wraps" { (source.settings.url) }
                 td class="number wide" { (source.jobs.len()) }
                 td class="number" { (applied(source)) }
@@ -56,32 +58,36 @@ pub fn list(context: &PageContext) -> Html {
 }
 
 pub fn create(context: &PageContext) -> Html {
-    let namespace = context.namespace().unwrap_or("default");
+    let may_create = |name: &str| context.state.allows(Capability::SourceWrite, Resource::Namespace(name));
+    let command = CommandLine::new("pannier source create").required("", "name", "NAME").required("-url", "url", "URL");
+    let command = command.optional("-branch", "branch").optional("-path", "path").optional("-namespace", "namespace");
     let input = |label, name: &str, is_required: bool| {
         field(label, &html! { input name=(name) required[is_required] autocomplete="off" autocapitalize="off" spellcheck="false"; })
     };
     let inputs = html! {
+        (namespace_field(context, context.namespace().unwrap_or_default(), may_create))
         (input("Name", "name", true)) (input("Repository URL", "url", true)) (input("Branch, if not the default", "branch", false))
         (input("Directory, if not the top", "path", false)) (input("User, for a private repository", "username", false))
         (field("Its access token", &html! { input type="password" name="password" autocomplete="off"; }))
     };
     let action = Action {
         name: "create-source",
-        target: namespace,
+        target: "new",
         label: "Deploy a repository…",
         effect:
             "Applies its Compose and job files now, and after each push. If a variable is missing, nothing is applied until you set it."
                 .to_owned(),
-        command: "pannier source create NAME -url URL -path DIRECTORY".to_owned(),
-        hidden: &[("namespace", namespace)],
+        command: command.switch("-credentials VARIABLE", "password"),
+        subject: Subject::None,
+        hidden: &[],
         inputs: Some(inputs),
-        needs: (Capability::SourceWrite, Resource::Namespace(namespace)),
+        needs: (Capability::SourceWrite, Resource::Any),
     };
     action.render(context)
 }
 
 /// The Compose project that the source probably has.
-fn project_of(source: &Source) -> String {
+fn project_of(context: &PageContext, source: &Source) -> String {
     if !source.settings.previews.is_empty() {
         return pannier_model::source::Preview::template(&source.name);
     }
@@ -89,7 +95,9 @@ fn project_of(source: &Source) -> String {
     let directory = directory.trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default().trim_end_matches(".git");
     let named = source.failure.as_ref().map(|failure| failure.project.as_str()).filter(|project| !project.is_empty());
     let own = (!source.preview_of.is_empty()).then_some(source.name.as_str());
-    named.or(own).or(source.jobs.first().map(|job| job.id.as_str())).unwrap_or(directory).to_ascii_lowercase()
+    let mut jobs =
+        source.jobs.iter().filter_map(|job| context.state.job(&JobKey::new(source.settings.namespace.as_str(), job.id.as_str())));
+    named.or(own).or_else(|| jobs.find_map(|job| job.project())).unwrap_or(directory).to_ascii_lowercase()
 }
 
 fn previews(source: &Source) -> Html {
@@ -114,7 +122,7 @@ pub fn one(context: &PageContext, name: &str) -> Option<Html> {
     let author = html! { @if let Some(commit) = &source.commit { (commit.author) } };
     let content = html! {
         (components::title(&source.name, &components::state(&source.status), &actions(context, source)))
-        (components::facts(&[("Commit", commit(source)), ("Author", author), ("Applied", applied(source))]))
+        (components::facts(&[("Commit", commit(source)), ("Runs instead", html! { (source.running_instead()) }), ("Author", author), ("Applied", applied(source))]))
         @if let Some(failure) = &source.failure {
             @let message = html! { div class="pad" { pre class="output" tabindex="0" { (failure.message) } } };
             @let since = html! { "first " (components::time(Timestamp(failure.since))) };
@@ -138,7 +146,7 @@ pub fn one(context: &PageContext, name: &str) -> Option<Html> {
 pub fn of_job(context: &PageContext, key: &JobKey) -> Html {
     html! {
         @if let Some((name, job, status)) = context.state.source_of_job(key) {
-            a href=(address(name)) { (name) } " " code { (short_commit(&job.commit)) }
+            a href=(address(name)) { (name) } " " code { (short_commit(context.state.restored_commit(key).as_ref().unwrap_or(&job.commit))) }
             @if status != SourceJobState::Synced.name() { " " (components::state(status)) }
         }
     }
@@ -182,7 +190,7 @@ fn jobs(context: &PageContext, source: &Source) -> Html {
                     }
                 }
                 td { (components::state(&job.status)) }
-                td { code { (short_commit(&job.commit)) } }
+                td { code { (job.shown_commit()) } }
                 td class="wide wraps" { (job.file) }
             }
         }
@@ -194,8 +202,9 @@ fn actions(context: &PageContext, source: &Source) -> Html {
     let action = |name, label, effect: &str, verb: &str, capability| {
         let (target, hidden) = (source.name.as_str(), [("name", source.name.as_str())]);
         let needs = (capability, Resource::Namespace(&source.settings.namespace));
-        let command = format!("pannier source {verb} {target}");
-        Action { name, target, label, effect: effect.to_owned(), command, hidden: &hidden, inputs: None, needs }.render(context)
+        let command = format!("pannier source {verb} {target}").into();
+        let subject = Subject::Source(target.into());
+        Action { name, target, label, effect: effect.to_owned(), command, subject, hidden: &hidden, inputs: None, needs }.render(context)
     };
     html! {
         @if source.paused {
@@ -208,7 +217,7 @@ fn actions(context: &PageContext, source: &Source) -> Html {
             }
             (action("pause-source", "Pause…", "Nothing is applied until the source is resumed. Its jobs keep running.", "pause", Capability::SourceSync))
         }
-        (project_variables::action(context, &source.settings.namespace, &project_of(source), Some(&source.name)))
+        (project_variables::action(context, &source.settings.namespace, &project_of(context, source), Some(&source.name)))
         @let effect = format!("The cluster no longer follows the repository. {}", source.effect_of_deletion());
         (action("delete-source", "Delete…", &effect, "delete", Capability::SourceWrite))
     }

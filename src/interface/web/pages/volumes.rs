@@ -9,7 +9,7 @@ use crate::{components, layout};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
-use pannier_util::shell::quoted;
+use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::backup::BackupStatus;
 use pannier_wire::types::standby::{StandbyCopy, VolumeStandby};
 use pannier_wire::types::volume::HostVolume;
@@ -79,6 +79,8 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Html> {
     let volume = of_leader.unwrap_or_else(|_| context.state.describe_volume(&stored));
     let users = context.state.volume_users(&stored);
     let namespace = if volume.namespace == "default" { String::new() } else { format!("-namespace {} ", quoted(&volume.namespace)) };
+    let backups = context.state.backups_of(Some(id));
+    let operations = Box::pin(super::volume_operations::render(context, id, backups.as_ref())).await;
     let content = html! {
         (components::title(&volume.name, &state(&volume), &super::volume_actions::render(context, &volume)))
         (components::facts(&[
@@ -88,6 +90,7 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Html> {
             ("Namespace", html! { (volume.namespace) }),
             ("Created", components::time(stored.create_time)),
         ]))
+        (operations)
         @if !volume.problem.is_empty() { (components::lead(Severity::Bad, "No task can use it", &html! { (volume.problem) (fallback(&volume)) }, &html! {}, &html! {})) }
         @if let Some(until) = &volume.recoverable_until {
             @let note = html! { "The data is removed at " time datetime=(until) data-plain { (until) } ". Until then, this brings the volume back:" };
@@ -115,11 +118,17 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Html> {
                 ("ID", html! { code { (volume.id) } }),
             ])))
         }
-        @if let Some(standby) = &volume.standby { (standby_section(standby, &format!("{namespace}{}", quoted(&volume.name)))) }
+        @if let Some(standby) = &volume.standby { (standby_section(standby, &arguments(&volume))) }
         (unused_copies(&volume.other_copies))
-        (backups::section(context.state.backups_of(Some(id)).as_ref(), &format!("{namespace}{}", quoted(&volume.name))))
+        (backups::section(backups.as_ref(), &arguments(&volume)))
     };
     Some(layout::page(context, &volume.name, ADDRESS, &content))
+}
+
+/// The arguments that select a volume on the command line. Several nodes or sites may have one of its name.
+pub fn arguments(volume: &HostVolume) -> String {
+    let name = if volume.per_node || !volume.site.is_empty() { &volume.id } else { &volume.name };
+    format!("{} {}", namespace_flag(&volume.namespace), quoted(name)).trim_start().to_owned()
 }
 
 fn fallback(volume: &HostVolume) -> Html {

@@ -45,6 +45,21 @@ pub struct AgentMember {
 impl AgentMember {
     /// The tag of a failed server that still answers another one. Its value is the name of that one.
     pub const REACHED_BY: &str = "reached_by";
+
+    /// Describes a server that does not answer the server `asker`.
+    pub fn describe_failure(&self, asker: &str) -> String {
+        let Self { name, addr, port, .. } = self;
+        match self.tags.get(Self::REACHED_BY) {
+            Some(witness) => format!(
+                "the link from server {asker} to {name} at {addr} is broken, although {witness} reaches it: check the network and the \
+             firewalls between them (TCP port {port})"
+            ),
+            None => format!(
+                "server {name} at {addr} does not answer: start its agent, or check the network; if it has another address now, restart it \
+             with `-join` and the address of {asker}"
+            ),
+        }
+    }
 }
 
 /// `GET /v1/agent/host`.

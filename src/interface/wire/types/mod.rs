@@ -65,6 +65,7 @@ pub mod variable;
 pub mod volume;
 pub mod volume_copy;
 pub mod volume_move;
+mod volume_move_text;
 
 #[cfg(test)]
 mod tests;

@@ -141,6 +141,9 @@ pub struct SourceJob {
     pub file: String,
     /// The commit that has last changed the job's input.
     pub commit: String,
+    /// After a rollback: the earlier commit that runs instead.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub running_commit: String,
     /// `pending`, `synced`, `failed`, `drifted`, `missing`, `reverted` or `orphaned`.
     pub status: String,
     /// The `Diff` of a plan of its file. Only for callers who may submit the job, because it can contain passwords.

@@ -38,6 +38,12 @@ impl Source {
         ]
     }
 
+    /// Names the jobs that were rolled back, with the commits that they run. Empty if there are none.
+    pub fn running_instead(&self) -> String {
+        let rolled_back = self.jobs.iter().filter(|job| !job.running_commit.is_empty());
+        rolled_back.map(|job| format!("{} for {}", short_commit(&job.running_commit), job.id)).collect::<Vec<_>>().join(", ")
+    }
+
     /// What happens to its jobs when it is deleted.
     pub fn effect_of_deletion(&self) -> &'static str {
         match (self.settings.previews.is_empty(), self.preview_of.is_empty()) {
@@ -59,6 +65,11 @@ impl SourceFailure {
 }
 
 impl SourceJob {
+    /// The short form of the commit that runs.
+    pub fn shown_commit(&self) -> &str {
+        short_commit(if self.running_commit.is_empty() { &self.commit } else { &self.running_commit })
+    }
+
     /// What has happened to a job that differs from its file, and the way out.
     pub fn advice(&self, source: &Source) -> Option<String> {
         let (prunes, source) = (source.settings.prune, &source.name);

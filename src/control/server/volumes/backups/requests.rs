@@ -101,7 +101,7 @@ async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChange
         ChangeBackups::Cancel(volume) => {
             let subject = BackupSubject::Volume(volume);
             let row = row_of(subject).filter(|row| row.run.is_some()).ok_or_else(|| invalid("no backup or restore of the volume runs"))?;
-            end(server, &state, decision::without_retry(row, at), BackupOutcome::failed("it was cancelled")).await?;
+            end(server, &state, decision::without_retry(row, at), BackupOutcome::failed(pannier_model::volume_backup::CANCELLED)).await?;
             subject
         }
         ChangeBackups::ScheduleCluster { policy, secrets, confirms_retention } => {

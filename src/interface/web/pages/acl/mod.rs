@@ -50,7 +50,7 @@ pub fn checkboxes(legend: &str, kind: &str, choices: &[(&str, bool)]) -> Html {
         @if !choices.is_empty() {
             fieldset {
                 legend { (legend) }
-                @for (name, is_checked) in choices { label { input type="checkbox" name={ (kind) ":" (name) } checked[*is_checked]; " " (name) } }
+                @for (name, is_checked) in choices { label { input type="checkbox" name=(kind) value=(name) checked[*is_checked]; " " (name) } }
             }
         }
     }

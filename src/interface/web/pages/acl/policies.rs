@@ -3,10 +3,12 @@
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::components::{self, encoded_segment};
 use crate::layout;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::acl::{MANAGE, POLICIES, TOKENS};
+use crate::subject::Subject;
 use pannier_model::acl::built_in_policy;
 use pannier_util::shell::quoted;
 use pannier_wire::types::acl::{AclPolicy, JobAcl};
@@ -73,6 +75,8 @@ pub fn editor(context: &PageContext, policy: &AclPolicy, problem: Option<&str>) 
         ("Group", "group", &tasks.group),
         ("Task", "task", &tasks.task),
     ];
+    let command = CommandLine::new("pannier acl policy apply").optional("-description", "description").optional("-namespace", "namespace");
+    let command = command.optional("-job", "job").optional("-group", "group").optional("-task", "task");
     let content = html! {
         (components::title(&title, &html! {}, &html! { @if !is_new { (delete(context, &policy.name)) } }))
         @if let Some(problem) = problem {
@@ -80,7 +84,7 @@ pub fn editor(context: &PageContext, policy: &AclPolicy, problem: Option<&str>) 
             (components::lead(components::Severity::Bad, "The policy was not saved", &html! {}, &html! {}, &problem))
         }
         form class="card pad form" method="post" action="/ui/do/save-policy" {
-            input type="hidden" name="proof" value=(context.form_proof());
+            (context.form_fields())
             input type="hidden" name="index" value=(policy.modify_index);
             div class="filter stacked" {
                 @if is_new { (field("Name", &html! { input name="name" value=(policy.name) required autocomplete="off"; })) }
@@ -95,7 +99,7 @@ pub fn editor(context: &PageContext, policy: &AclPolicy, problem: Option<&str>) 
             }
             (crate::pages::acl::operator_token_field(context))
             div class="row" { button class="go" { "Save" } span class="quiet" { "It applies to all tokens with this policy at once." } }
-            (components::command(&format!("pannier acl policy apply {} rules.hcl", quoted(if is_new { "NAME" } else { &policy.name }))))
+            (command.required("", "name", "NAME").text("rules.hcl").render())
         }
         p { a href=(POLICIES) { "All policies" } }
     };
@@ -108,7 +112,8 @@ fn delete(context: &PageContext, name: &str) -> Html {
         target: name,
         label: "Delete…",
         effect: "All tokens and roles with this policy lose its rights at once.".to_owned(),
-        command: format!("pannier acl policy delete {}", quoted(name)),
+        command: format!("pannier acl policy delete {}", quoted(name)).into(),
+        subject: Subject::Policy(name.into()),
         hidden: &[("name", name)],
         inputs: Some(crate::pages::acl::operator_token_field(context)),
         needs: MANAGE,

@@ -3,10 +3,12 @@
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::components::{self, encoded_segment};
 use crate::layout;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::acl::{MANAGE, ROLES, TOKENS};
+use crate::subject::Subject;
 use pannier_wire::types::acl::{AclPolicy, AclRole};
 
 pub async fn list(context: &PageContext) -> Result<Html, RequestError> {
@@ -37,7 +39,8 @@ pub async fn one(context: &PageContext, id: &str) -> Result<Html, RequestError> 
         target: &role.id,
         label: "Delete…",
         effect: "All tokens with this role lose its rights at once.".to_owned(),
-        command: format!("pannier acl role delete {}", role.id),
+        command: format!("pannier acl role delete {}", role.id).into(),
+        subject: Subject::Role(role.id.as_str().into()),
         hidden: &[("id", &role.id)],
         inputs: Some(crate::pages::acl::operator_token_field(context)),
         needs: MANAGE,
@@ -57,10 +60,10 @@ async fn save(context: &PageContext, role: &AclRole) -> Result<Html, RequestErro
     let policies: Vec<AclPolicy> = context.get("/v1/acl/policies?stale=true").await?;
     let choices: Vec<_> =
         policies.iter().map(|policy| (policy.name.as_str(), role.policies.iter().any(|link| link.name == policy.name))).collect();
-    let (label, command) = match role.id.as_str() {
-        "" => ("Create a role…", "pannier acl role create -name team -policy read".to_owned()),
-        id => ("Change the role…", format!("pannier acl role update -policy read {id}")),
-    };
+    let label = if role.id.is_empty() { "Create a role…" } else { "Change the role…" };
+    let command = CommandLine::new(if role.id.is_empty() { "pannier acl role create" } else { "pannier acl role update -no-merge" });
+    let command = command.required("-name", "name", "NAME").optional("-description", "description");
+    let command = command.required("-policy", "policy", "POLICY").optional("", "id");
     let inputs = html! {
         (field("Name", &html! { input name="name" value=(role.name) required autocomplete="off"; }))
         (field("Description", &html! { input name="description" value=(role.description); }))
@@ -73,6 +76,7 @@ async fn save(context: &PageContext, role: &AclRole) -> Result<Html, RequestErro
         label,
         effect: "Tokens with this role have the rights of the selected policies.".to_owned(),
         command,
+        subject: Subject::Role(role.id.as_str().into()),
         hidden: &[("id", &role.id)],
         inputs: Some(inputs),
         needs: MANAGE,

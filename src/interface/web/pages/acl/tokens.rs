@@ -3,9 +3,11 @@
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::order::Order;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::acl::{MANAGE, TOKENS};
+use crate::subject::Subject;
 use crate::{Search, components, layout};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::acl::{AclPolicy, AclRole, AclToken};
@@ -42,7 +44,8 @@ fn row(context: &PageContext, token: &AclToken) -> Html {
         target: &token.accessor_id,
         label: "Delete…",
         effect: "The token becomes invalid at once, and its open streams and sessions end. This cannot be undone.".to_owned(),
-        command: format!("pannier acl token delete {}", token.accessor_id),
+        command: format!("pannier acl token delete {}", token.accessor_id).into(),
+        subject: Subject::None,
         hidden: &[("id", &token.accessor_id)],
         inputs: None,
         needs: MANAGE,
@@ -68,19 +71,22 @@ fn create(context: &PageContext, policies: &[AclPolicy], roles: &[AclRole]) -> H
     let roles: Vec<_> = roles.iter().map(|role| (role.name.as_str(), false)).collect();
     let inputs = html! {
         (field("Name", &html! { input name="name" required autocomplete="off"; }))
-        (field("Valid for", &html! { input name="ttl" placeholder="8h; empty: no end" autocomplete="off"; }))
+        (field("Valid for", &html! { input name="ttl" placeholder="8h or 30d; empty: no end" autocomplete="off"; }))
         (field("Type", &html! { select name="type" { option value="client" { "client" } option value="management" { "management" } } }))
         (crate::pages::acl::checkboxes("Policies", "policy", &policies))
         (crate::pages::acl::checkboxes("Roles", "role", &roles))
         (crate::pages::acl::operator_token_field(context))
     };
+    let command = CommandLine::new("pannier acl token create").required("-name", "name", "NAME");
+    let command = command.optional("-ttl", "ttl").optional("-type", "type");
     let action = Action {
         name: "create-token",
         target: "new",
         label: "Create a token…",
         effect: "A client token has the rights of its policies and roles. A management token may do everything. The secret is shown once."
             .to_owned(),
-        command: CREATE.to_owned(),
+        command: command.optional("-policy", "policy").optional("-role-name", "role"),
+        subject: Subject::None,
         hidden: &[],
         inputs: Some(inputs),
         needs: MANAGE,

@@ -72,7 +72,9 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
             }
             label { "Last " select name="range" { @for (value, text) in RANGES { option value=(value) selected[filter.range == value] { (text) } } } }
             label { "At (UTC) " input name="at" value=(filter.at) placeholder="03:12" size="20" autocomplete="off"; }
-            @if !filter.allocation.is_empty() { input type="hidden" name="allocation" value=(filter.allocation); }
+            @if !filter.allocation.is_empty() {
+                label { input type="checkbox" name="allocation" value=(filter.allocation) checked; " Only instance " (filter.allocation.get(..8).unwrap_or_default()) }
+            }
             button { "Show" }
             @if is_narrowed { a href=(address) { "Latest output" } }
         }

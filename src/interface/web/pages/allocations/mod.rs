@@ -7,7 +7,9 @@ pub(crate) mod logs;
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use crate::{components, layout, terminal};
 use pannier_auth::{Capability, Resource};
 use pannier_model::{Allocation, TaskGroup, TaskState};
@@ -122,14 +124,17 @@ pub fn resource(row: &Allocation) -> Resource<'_> {
 fn actions(context: &PageContext, row: &Allocation) -> Html {
     let id = row.id.to_string();
     let short = row.id.short();
-    let action = |name, label, effect: &str, command: &str, inputs| {
-        let command = format!("pannier alloc {command} {short}");
+    let start =
+        |verb: &str| CommandLine::new(format!("pannier alloc {verb}{}", pannier_util::shell::namespace_flag(&row.job.key.namespace)));
+    let action = |name, label, effect: &str, start: CommandLine, inputs| {
+        let command = start.text(&short).optional("", "task");
         Action {
             name,
             target: &id,
             label,
             effect: effect.to_owned(),
             command,
+            subject: Subject::None,
             hidden: &[("allocation", &id)],
             inputs,
             needs: (Capability::AllocLifecycle, resource(row)),
@@ -149,9 +154,9 @@ fn actions(context: &PageContext, row: &Allocation) -> Html {
     html! {
         @if !row.is_terminal() {
             (terminal::action(context, row))
-            (action("restart-allocation", "Restart…", "Restarts the tasks on the same node.", "restart", Some(field("Restart", &tasks))))
-            (action("signal-allocation", "Signal…", "Sends a signal to the tasks.", "signal -s SIGHUP", Some(signal)))
-            (action("stop-allocation", "Replace…", "Stops the instance, and places a new one, possibly on another node.", "stop", None))
+            (action("restart-allocation", "Restart…", "Restarts the tasks on the same node.", start("restart"), Some(field("Restart", &tasks))))
+            (action("signal-allocation", "Signal…", "Sends a signal to the tasks.", start("signal").required("-s", "signal", "SIGNAL"), Some(signal)))
+            (action("stop-allocation", "Replace…", "Stops the instance, and places a new one, possibly on another node.", start("stop"), None))
         }
     }
 }

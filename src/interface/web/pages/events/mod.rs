@@ -37,6 +37,8 @@ struct Group<'a> {
 
 /// Events with the same description.
 struct Line {
+    /// Of the task, if this line is about its end.
+    restarts: u32,
     severity: Severity,
     description: (String, String),
     count: usize,
@@ -119,7 +121,7 @@ fn group<'a>(context: &PageContext, selection: &Selection<'a>) -> (Vec<Group<'a>
             line.count += 1;
         } else {
             let allocation = if let Event::Task(row, ..) = event { Some(row.id) } else { None };
-            group.lines.push(Line { severity, description, count: 1, allocation });
+            group.lines.push(Line { severity, description, count: 1, allocation, restarts: event.restarts().unwrap_or(0) });
         }
     }
     (groups, last.filter(|_| selection.has_older))
@@ -157,7 +159,8 @@ fn render_line(line: &Line) -> Html {
         p {
             span {
                 span class={ "state " (line.severity.class()) } { (words) @if !details.is_empty() { ": " (details) } }
-                @if line.count > 1 { " " span class="tag" { (line.count) " times" } }
+                @if line.restarts as usize > line.count as usize { " " span class="tag" { (line.restarts) " restarts in all" } }
+                @else if line.count > 1 { " " span class="tag" { (line.count) " times" } }
             }
             @if let Some(id) = line.allocation { (components::allocation(id)) }
         }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::histogram::Histogram;
 use crate::components::Severity;
 use pannier_api::VisibleState;
+use pannier_model::endpoint::ServiceStatus;
 use pannier_model::node::NodeEventKind;
 use pannier_model::{Allocation, Deployment, DeploymentStatus, Job, JobKey, Node, NodeId, TaskEvent, event_kind};
 use pannier_util::clock::Timestamp;
@@ -60,6 +61,9 @@ impl<'a> Event<'a> {
             Self::Task(row, task, event) => match &*event.kind {
                 _ if event.fails_task => Severity::Bad,
                 event_kind::STARTED => Severity::Good,
+                event_kind::CHECK if event.details.get("status").is_some_and(|status| **status == *ServiceStatus::Passing.name()) => {
+                    Severity::Good
+                }
                 event_kind::TERMINATED if was_stopped(row, task, event) => Severity::Over,
                 event_kind::TERMINATED if event.details.get("exit_code").is_some_and(|code| &**code == "0") => Severity::Over,
                 event_kind::TERMINATED => Severity::Bad,
@@ -70,6 +74,13 @@ impl<'a> Event<'a> {
             Self::Node(_, NodeEventKind::Registered) => Severity::Good,
             Self::Node(..) => Severity::Over,
         }
+    }
+
+    /// For the end of a task that has been restarted: how often. The state keeps only the last events of a task.
+    pub fn restarts(self) -> Option<u32> {
+        let Self::Task(row, task, event) = self else { return None };
+        let (_, state) = row.task_states.iter().find(|(name, _)| ***name == *task)?;
+        (&*event.kind == event_kind::TERMINATED).then_some(state.restarts)
     }
 
     /// A few words, and the details. These may be empty.
@@ -117,7 +128,8 @@ impl Filter<'_> {
         };
         let has_text = || {
             let (words, details) = event.description(state);
-            format!("{name} {words} {details}").to_lowercase().contains(&self.text)
+            let node = if let Event::Task(row, ..) = event { &*row.node_name } else { "" };
+            format!("{name} {words} {details} {node}").to_lowercase().contains(&self.text)
         };
         (self.kind.is_empty() || self.kind == kind)
             && (self.namespace.is_none() || namespace.is_none() || self.namespace == namespace)

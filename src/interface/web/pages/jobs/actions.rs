@@ -3,12 +3,14 @@
 use maud::{Html, html};
 
 use crate::action::{Action, field};
+use crate::command_line::CommandLine;
 use crate::components::job_arguments;
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::fleet::StageState;
 use pannier_model::{Deployment, DeploymentGroup, DeploymentStatus, Job, JobType, TaskGroup};
-use pannier_util::shell::quoted;
+use pannier_util::shell::namespace_flag;
 use pannier_wire::types::job::JobCondition;
 use pannier_wire::types::status::ProblemKind;
 
@@ -21,7 +23,8 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Htm
         target: id,
         label,
         effect,
-        command: format!("pannier job {command} {arguments}"),
+        command: format!("pannier job {command} {arguments}").into(),
+        subject: Subject::Job(job.key.clone()),
         hidden: &hidden,
         inputs: None,
         needs: (capability, Resource::Job(&job.key)),
@@ -30,11 +33,10 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Htm
     // `condition.running` omits the instances that crash again and again.
     let live = context.state.allocations_of_job(&job.key).filter(|row| !row.is_terminal() && !row.is_stopped_in_place()).count();
     let live = u32::try_from(live).unwrap_or(u32::MAX).max(condition.running);
-    let is_restarting = live > 0 && condition.problems.iter().any(|problem| problem.kind == ProblemKind::Restarting);
-    let is_troubled = condition
-        .problems
-        .iter()
-        .any(|problem| matches!(problem.kind, ProblemKind::Failed | ProblemKind::Unplaced | ProblemKind::Restarting));
+    let is_troubled = condition.problems.iter().any(|problem| matches!(problem.kind, ProblemKind::Failed | ProblemKind::Unplaced));
+    // A batch counts only the attempts of its own "Retry".
+    let is_of_batch = job.run.as_ref().is_some_and(|run| run.batch.is_some());
+    let can_run_again = job.job_type.is_batch() && condition.finished_at != 0 && !is_of_batch;
     let has_steps = job.has_steps();
     let can_retry =
         has_steps && condition.problems.iter().any(|problem| problem.kind == ProblemKind::Failed && problem.next_try.is_empty());
@@ -48,7 +50,7 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Htm
             (action("purge-job", Capability::PurgeJob, "Purge…", "Deletes the job with its versions and its history. This cannot be undone.".to_owned(), "stop -purge").render(context))
         } @else {
             // The job is stopped first.
-            @if job.job_type.is_batch() && condition.finished_at != 0 && context.state.allows(Capability::DeregisterJob, Resource::Job(&job.key)) {
+            @if can_run_again && context.state.allows(Capability::DeregisterJob, Resource::Job(&job.key)) {
                 (action("start-job", Capability::RegisterJob, "Run again…", "Runs the job once more, without changes.".to_owned(), "start").render(context))
             }
             @if job.is_template() {
@@ -56,12 +58,12 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Htm
                     (action("launch-job", Capability::ForcePeriodicJob, "Launch now…", "Launches the job once, in addition to its schedule.".to_owned(), "periodic force").render(context))
                 }
             } @else {
-                @if condition.running > 0 || is_restarting {
+                @if live > 0 {
                     @let choice = restart_choice(job);
                     @let what = if choice.is_some() { "the chosen instances".to_owned() } else { instances(live) };
-                    @let command = if choice.is_some() { "restart -group GROUP" } else { "restart" };
-                    @let restart = action("restart-job", Capability::AllocLifecycle, "Restart…", format!("Restarts {what} in place, one at a time."), command);
-                    ((Action { inputs: choice, ..restart }).render(context))
+                    @let command = CommandLine::new("pannier job restart").optional("-group", "group").text(&arguments);
+                    @let restart = action("restart-job", Capability::AllocLifecycle, "Restart…", format!("Restarts {what} in place, one at a time."), "restart");
+                    ((Action { inputs: choice, command, ..restart }).render(context))
                 }
                 @if can_retry {
                     (action("retry-steps-job", Capability::EvaluateJob, "Retry…", "Repeats what has failed or was skipped.".to_owned(), "retry").render(context))
@@ -80,9 +82,10 @@ fn restart_choice(job: &Job) -> Option<Html> {
     let groups: Vec<&TaskGroup> = job.groups.iter().filter(|group| !job.runs_to_end(group)).collect();
     let choice = html! {
         select name="group" required {
+            // Browsers refuse only the first option without a value.
             option value="" { "Choose" }
-            @for group in &groups { option value={ "group:" (group.name) } { (group.name) } }
-            option value="all" { "All groups" }
+            @for group in &groups { option value=(group.name) { (group.name) } }
+            option value="" { "All groups" }
         }
     };
     (groups.len() > 1).then(|| field("Group", &choice))
@@ -104,12 +107,14 @@ fn scale(context: &PageContext, job: &Job, groups: &[&TaskGroup]) -> Html {
         (false, true) => format!("The count is {} now. If it decreases, the instances with the highest indexes are stopped.", first.count),
         (false, false) => "If the count decreases, the instances with the highest indexes are stopped.".to_owned(),
     };
+    let command = CommandLine::new(format!("pannier job scale {}", job_arguments(&job.key)));
     let action = Action {
         name: "scale-job",
         target: &job.key.id,
         label: "Scale…",
         effect,
-        command: format!("pannier job scale {} {} COUNT", job_arguments(&job.key), quoted(if is_single { &first.name } else { "GROUP" })),
+        command: command.required("", "group", "GROUP").required("", "count", "COUNT"),
+        subject: Subject::Job(job.key.clone()),
         hidden: &[("namespace", &*job.key.namespace), ("job", &*job.key.id)],
         inputs: Some(inputs),
         needs: (Capability::ScaleJob, Resource::Job(&job.key)),
@@ -125,8 +130,9 @@ pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Html {
     let short = deployment.id.short();
     let action = |name, capability, label, effect: String| {
         let needs = (capability, Resource::Job(&deployment.job.key));
-        let command = format!("pannier deployment {name} {short}");
-        Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs }.render(context)
+        let command = format!("pannier deployment {name}{} {short}", namespace_flag(&deployment.job.key.namespace)).into();
+        let subject = Subject::Deployment(id.as_str().into());
+        Action { name, target: &id, label, effect, command, subject, hidden: &[("deployment", &id)], inputs: None, needs }.render(context)
     };
     let replaced: u32 = deployment.groups.values().map(|group| group.desired_total.saturating_sub(group.desired_canaries)).sum();
     let version = context.state.version_name(&deployment.job.key, deployment.job.version);

@@ -5,8 +5,11 @@ use std::cmp::Reverse;
 use maud::{Html, html};
 
 use crate::action::Action;
+use crate::command_line::CommandLine;
 use crate::components::{self, Severity};
+use crate::order::has_part;
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::Job;
 use pannier_model::batch::Batch;
@@ -21,7 +24,7 @@ pub fn of_job(context: &PageContext, job: &Job) -> Html {
 
 /// The batches of all jobs and of images that have `part` in their id or in that of their job.
 pub fn matching(context: &PageContext, part: &str) -> Html {
-    let is_named = |batch: &Batch| batch.id.contains(part) || batch.parent.id.contains(part);
+    let is_named = |batch: &Batch| has_part(&batch.id, part) || has_part(&batch.parent.id, part);
     section(context, |batch| context.shows(&batch.parent.namespace) && is_named(batch), true)
 }
 
@@ -94,7 +97,10 @@ pub fn actions(context: &PageContext, batch: &Batch, lost_results: u32) -> Html 
         target: &target,
         label,
         effect: effect.to_owned(),
-        command: format!("pannier batch {verb}{} {}", namespace_flag(namespace), quoted(id)),
+        command: CommandLine::new(format!("pannier batch {verb}{}", namespace_flag(namespace)))
+            .switch("-cancelled", "cancelled")
+            .text(&quoted(id)),
+        subject: Subject::Batch { namespace: namespace.into(), id: id.into() },
         hidden: &hidden,
         inputs: None,
         needs: (capability, Resource::Job(&batch.parent)),
@@ -106,7 +112,7 @@ pub fn actions(context: &PageContext, batch: &Batch, lost_results: u32) -> Html 
     html! {
         @if has_failures || has_cancelled {
             @let effect = "Repeats the runs that have failed or lost their result, and those that a halt has cancelled.";
-            @let retry = action("retry-batch", to_start, "Retry…", effect, if has_failures { "retry" } else { "retry -cancelled" });
+            @let retry = action("retry-batch", to_start, "Retry…", effect, "retry");
             ((Action { inputs: has_cancelled.then_some(choice), ..retry }).render(context))
         }
         @if !batch.has_ended() && !batch.is_cancelled {

@@ -28,6 +28,7 @@ use crate::charts::Unit;
 use crate::charts::usage::{self, Usage};
 use crate::components::Severity;
 use crate::order::Order;
+use crate::order::has_part;
 use crate::page_context::PageContext;
 use crate::{Search, components, layout};
 use pannier_api::VisibleState;
@@ -67,7 +68,7 @@ pub async fn render(context: &PageContext, search: &Search) -> Html {
     let context = &context;
     let state = &context.state;
     let (part, status, namespace) = (search.q.as_str(), search.status.as_str(), search.namespace.as_str());
-    let named = state.jobs().filter(|job| job.key.id.contains(part) || job.name.contains(part));
+    let named = state.jobs().filter(|job| has_part(&job.key.id, part) || has_part(&job.name, part));
     let named = named.filter(|job| context.shows(&job.key.namespace));
     let has_status = |row: &Row<'_>| {
         [row.condition(state).status.as_str(), crate::pages::jobs::facts::word(state, row.job, row.condition(state))].contains(&status)

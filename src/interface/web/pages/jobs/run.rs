@@ -1,19 +1,21 @@
-//! The form to run a job. It shows a plan first. If the job has changed since the plan, running it is refused.
+//! The form to run a job. It shows a plan first. Only the text that was planned is run, and only if the job has not changed since.
 
 use std::collections::BTreeMap;
 
 use axum::http::Method;
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::Response;
 use maud::{Html, html};
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
 use super::{difference, job};
-use crate::actions::{checked, refused};
+use crate::actions::{Outcome, carry_out};
 use crate::components::{self, Severity, encoded_segment};
 use crate::form::Form;
+use crate::layout;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::projects;
-use crate::{layout, page};
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::{JobKey, Text};
 use pannier_wire::types::diff::JobDiff;
@@ -42,6 +44,8 @@ const EXAMPLE: &str = r#"job "hello" {
 
 const COMPOSE_EXAMPLE: &str = "services:\n  web:\n    image: nginx:alpine\n    ports: [\"8080:80\"]\n";
 
+const UNDOES_CHANGE: &str = "Your text would undo that change. Edit it anew in another tab, or plan again to see what it would undo.";
+
 /// What the form contains.
 #[derive(Default)]
 pub struct Fields<'a> {
@@ -53,6 +57,8 @@ pub struct Fields<'a> {
     pub profiles: &'a str,
     /// The file is for this project and namespace, whatever name it has.
     pub is_edit: bool,
+    /// The job or project from which the text comes.
+    pub subject: Option<Subject>,
 }
 
 /// `from` is the job to edit. If it is empty, the form contains an example, and `namespace` is preselected.
@@ -80,7 +86,8 @@ fn of_job(context: &PageContext, from: &str, namespace: &str) -> Html {
     };
     let note = (source.is_empty() && !from.is_empty())
         .then(|| html! { p { "The source of this job is not available, because it was submitted as JSON without it, or has passwords that you may not see." } });
-    show(context, &Fields { source: &source, variables: &variables, namespace, ..Fields::default() }, &note.unwrap_or_default())
+    let subject = (!from.is_empty()).then(|| Subject::Job(key.clone()));
+    show(context, &Fields { source: &source, variables: &variables, namespace, subject, ..Fields::default() }, &note.unwrap_or_default())
 }
 
 /// The lines of a variable file. Values from the command line are strings, unless they are lists or objects.
@@ -115,7 +122,7 @@ fn namespace_field(context: &PageContext, chosen: &str) -> Html {
 
 /// `result` stands above the form.
 pub fn show(context: &PageContext, fields: &Fields<'_>, result: &Html) -> Html {
-    let Fields { source, variables, namespace, project, profiles, is_edit } = *fields;
+    let Fields { source, variables, namespace, project, profiles, is_edit, ref subject } = *fields;
     let (title, place) = match project {
         Some(name) if is_edit => (format!("Edit {name}"), projects::ADDRESS),
         Some(_) => ("Deploy a Compose file".to_owned(), projects::ADDRESS),
@@ -128,8 +135,9 @@ pub fn show(context: &PageContext, fields: &Fields<'_>, result: &Html) -> Html {
     let content = html! {
         (components::title(&title, &html! {}, &links))
         (result)
-        form class="card editor" method="post" action="/ui/jobs/run" {
-            input type="hidden" name="proof" value=(context.form_proof());
+        form id="editor" class="card editor" method="post" action="/ui/jobs/run" {
+            (context.form_fields())
+            @if let Some(subject) = subject { (subject.fields(context)) }
             div class="pad" {
                 label for="source" { @if project.is_some() { "Compose file" } @else { "A job as HCL or JSON, or a Compose file" } }
                 textarea id="source" name="source" rows="24" spellcheck="false" required { "\n" (source) }
@@ -153,33 +161,52 @@ pub fn show(context: &PageContext, fields: &Fields<'_>, result: &Html) -> Html {
                     textarea id="variables" name="variables" rows="4" spellcheck="false" { "\n" (variables) }
                 }
             }
-            div class="foot row" { button class="go" { "Plan" } "This shows what would change, and runs nothing." }
+            div class="foot row" { button class="go" formnovalidate { "Plan" } "This shows what would change, and runs nothing." }
         }
         (components::command(if project.is_some() { "pannier compose up --dry-run" } else { "pannier job plan web.nomad.hcl" }))
     };
     layout::still(context, &title, place, &content)
 }
 
-/// `POST /ui/jobs/run` plans the job. With the plan's index, it runs it.
+/// `POST /ui/jobs/run` plans the job. With the button of a plan, it runs it.
 pub async fn submit(context: PageContext, body: String) -> Response {
-    let form = match checked(&context, &body) {
-        Ok(form) => form,
-        Err(rejection) => return refused(&context, &rejection),
-    };
+    carry_out(context, "run", &body, |context, form| async move { Ok(Box::pin(plan_or_run(&context, &form)).await) }).await
+}
+
+/// The button of a plan. It sends the editor, with the `index` and the text that were planned.
+pub fn plan_button(form: &Form, index: u64, class: &str, label: &str) -> Html {
+    html! { button class=(class) form="editor" name="planned" value={ (index) " " (text_digest(form)) } { (label) } }
+}
+
+fn text_digest(form: &Form) -> String {
+    let texts = ["source", "variables", "project", "profiles", "namespace"].map(|name| lines(form.get(name)));
+    hex::encode(&Sha256::digest(Value::from(texts.to_vec()).to_string())[..16])
+}
+
+async fn plan_or_run(context: &PageContext, form: &Form) -> Outcome {
     let is_compose = form.has("edit") || pannier_compose::is_compose_file(form.get("source"));
-    let (query, heading) = if is_compose { ("", "This file cannot be deployed") } else { ("?done=run-job", "This job cannot be run") };
-    let outcome = match form.get("index") {
-        "" if is_compose => Box::pin(projects::plan::render(&context, &form)).await,
-        "" => plan(&context, &form).await,
-        _ => match if is_compose { Box::pin(projects::plan::deploy(&context, &form)).await } else { run(&context, &form).await } {
-            Ok(address) => return Redirect::to(&format!("{address}{query}")).into_response(),
-            Err(rejection) => Err(rejection),
-        },
+    let heading = if is_compose { "This file cannot be deployed" } else { "This job cannot be run" };
+    let planned = form.get("planned").split_once(' ').filter(|(_, digest)| *digest == text_digest(form));
+    let outcome = match (Subject::check(context, form), planned.and_then(|(index, _)| index.parse::<u64>().ok())) {
+        (Err(rejection), _) => Err(RequestError { message: format!("{} {UNDOES_CHANGE}", rejection.message), ..rejection }),
+        (_, None) if is_compose => Box::pin(projects::plan::render(context, form)).await,
+        (_, None) => plan(context, form).await,
+        (_, Some(index)) => {
+            let started =
+                if is_compose { Box::pin(projects::plan::deploy(context, form, index)).await } else { run(context, form, index).await };
+            match started {
+                Ok(address) => return Outcome::Back(address),
+                Err(rejection) => Err(rejection),
+            }
+        }
     };
     let result = outcome.unwrap_or_else(|rejection| {
         let message = html! { pre class="file" tabindex="0" { (rejection.message) } };
         html! { div role="alert" { (components::lead(Severity::Bad, heading, &html! {}, &html! {}, &message)) } }
     });
+    let is_edited = form.has("planned") && planned.is_none();
+    let result =
+        html! { @if is_edited { p role="alert" { "Nothing was run, because you have changed the form since its plan." } } (result) };
     // Browsers send line ends as CR LF.
     let fields = Fields {
         source: &lines(form.get("source")),
@@ -188,43 +215,72 @@ pub async fn submit(context: PageContext, body: String) -> Response {
         project: is_compose.then(|| form.get("project")),
         profiles: form.get("profiles"),
         is_edit: form.has("edit"),
+        subject: serde_json::from_str(form.get("subject")).ok(),
     };
-    page(show(&context, &fields, &result))
+    Outcome::Shown(show(context, &fields, &result))
 }
 
 pub fn lines(text: &str) -> String {
     text.replace("\r\n", "\n")
 }
 
-/// The job in the format of the API, and its key.
-async fn parse(context: &PageContext, form: &Form) -> Result<(Value, JobKey), RequestError> {
-    let source = lines(form.needed("source")?);
-    let mut job: Value = if source.trim_start().starts_with('{') {
-        serde_json::from_str(&source).map_err(|error| RequestError::bad(format!("invalid JSON: {error}")))?
-    } else {
-        // With defaults filled in, every job would name a namespace.
-        let request = JobParseRequest { job_hcl: source, variables: lines(form.get("variables")), canonicalize: false };
-        context.call(Method::PUT, "/v1/jobs/parse", &request).await?
-    };
-    if let Some(inner) = job.get_mut("Job") {
-        job = inner.take();
-    }
+/// What the form would register.
+struct Parsed {
+    /// In the format of the API.
+    job: Value,
+    key: JobKey,
+    /// The job was scaled, and keeps these counts.
+    keeps_counts: bool,
+}
+
+async fn parse(context: &PageContext, form: &Form) -> Result<Parsed, RequestError> {
+    let mut job = parse_text(context, lines(form.needed("source")?), lines(form.get("variables"))).await?;
     let text = |name: &str| job[name].as_str().filter(|text| !text.is_empty());
     let id = text("ID").ok_or_else(|| RequestError::bad("the job has no ID"))?;
     let chosen = Some(form.get("namespace")).filter(|name| !name.is_empty());
     let key = JobKey { id: id.into(), namespace: text("Namespace").or(chosen).unwrap_or("default").into() };
-    Ok((job, key))
+    let keeps_counts = form.has("subject") && Box::pin(keep_counts(context, &key, &mut job)).await;
+    Ok(Parsed { job, key, keeps_counts })
+}
+
+async fn parse_text(context: &PageContext, source: String, variables: String) -> Result<Value, RequestError> {
+    let mut job: Value = if source.trim_start().starts_with('{') {
+        serde_json::from_str(&source).map_err(|error| RequestError::bad(format!("invalid JSON: {error}")))?
+    } else {
+        // With defaults filled in, every job would name a namespace.
+        context.call(Method::PUT, "/v1/jobs/parse", &JobParseRequest { job_hcl: source, variables, canonicalize: false }).await?
+    };
+    Ok(if let Some(inner) = job.get_mut("Job") { inner.take() } else { job })
+}
+
+/// The stored text lacks the counts of a later scaling. A group whose count the user has not edited keeps its present one.
+/// Returns whether that makes a difference.
+async fn keep_counts(context: &PageContext, key: &JobKey, edited: &mut Value) -> bool {
+    let Some((present, kept)) = context.state.job(key).and_then(|job| Some((job, context.state.submission(job)?))) else { return false };
+    let variables = variables_of(&kept.variable_flags, &kept.variables);
+    let Ok(stored) = parse_text(context, kept.source.to_string(), variables).await else { return false };
+    let count_of = |group: &Value| group["Count"].as_u64().unwrap_or(1);
+    let mut differs = false;
+    for group in edited.get_mut("TaskGroups").and_then(Value::as_array_mut).into_iter().flatten() {
+        let written = stored["TaskGroups"].as_array().into_iter().flatten().find(|other| other["Name"] == group["Name"]).map(count_of);
+        let scaled = group["Name"].as_str().and_then(|name| present.group(name)).map(|group| u64::from(group.count));
+        if let Some(scaled) = scaled.filter(|scaled| written == Some(count_of(group)) && written != Some(*scaled)) {
+            group["Count"] = scaled.into();
+            differs = true;
+        }
+    }
+    differs
 }
 
 async fn plan(context: &PageContext, form: &Form) -> Result<Html, RequestError> {
-    let (job, key) = parse(context, form).await?;
+    let Parsed { job, key, keeps_counts } = parse(context, form).await?;
     let path = format!("/v1/job/{}/plan?namespace={}", encoded_segment(&key.id), encoded_segment(&key.namespace));
     let plan: JobPlanResponse = context.call(Method::PUT, &path, &JobPlanRequest { job, diff: true, ..JobPlanRequest::default() }).await?;
     let diff = plan.diff.and_then(|diff| serde_json::from_value::<JobDiff>(diff).ok()).unwrap_or_default();
     let updates = plan.annotations.map(|annotations| annotations.desired_tg_updates).unwrap_or_default();
     let sum = |count: fn(&pannier_wire::types::job::DesiredUpdates) -> u64| updates.values().map(count).sum::<u64>();
     let effects = [
-        (sum(|group| group.place), "placed"),
+        (sum(|group| group.place), if plan.failed_tg_allocs.iter().flatten().next().is_some() { "wanted" } else { "placed" }),
         (sum(|group| group.canary), "placed as canary"),
         (sum(|group| group.destructive_update), "replaced"),
         (sum(|group| group.in_place_update), "updated in place"),
@@ -234,6 +290,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Html, RequestError> 
     ];
     let is_default = &*key.namespace == "default";
     let flag = if is_default { String::new() } else { format!("-namespace {} ", pannier_util::shell::quoted(&key.namespace)) };
+    let flag = if keeps_counts { format!("{flag}-preserve-counts ") } else { flag };
     Ok(html! {
         section class="card version plan" {
             header class="row" {
@@ -254,13 +311,9 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Html, RequestError> 
             @if !plan.warnings.is_empty() { div class="foot" { (Severity::Attention.label("Warnings")) pre class="output" tabindex="0" { (plan.warnings) } } }
             @if diff.r#type == DiffType::None { p class="foot" { "The job has no changes." } }
             @else if diff.r#type == DiffType::Edited { (difference::render(&diff)) }
-            form class="foot row" method="post" action="/ui/jobs/run" {
-                input type="hidden" name="proof" value=(context.form_proof());
-                input type="hidden" name="index" value=(plan.job_modify_index);
-                input type="hidden" name="namespace" value=(key.namespace);
-                input type="hidden" name="source" value=(lines(form.get("source")));
-                input type="hidden" name="variables" value=(lines(form.get("variables")));
-                button class="go" { "Run this" }
+            @if keeps_counts { p class="foot" { "The job was scaled since this text was stored. The counts that you have not edited stay as they are now." } }
+            div class="foot row" {
+                (plan_button(form, plan.job_modify_index, "go", "Run this"))
                 "This is refused if the job has changed in the meantime."
                 div class="end" {
                     (components::command(&format!("pannier job run {flag}-check-index {} {}.nomad.hcl", plan.job_modify_index, pannier_util::shell::quoted(&key.id))))
@@ -271,18 +324,12 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Html, RequestError> 
 }
 
 /// Returns the job's page.
-async fn run(context: &PageContext, form: &Form) -> Result<String, RequestError> {
-    let (job, key) = parse(context, form).await?;
+async fn run(context: &PageContext, form: &Form, index: u64) -> Result<String, RequestError> {
+    let Parsed { job, key, .. } = parse(context, form).await?;
     let source = lines(form.get("source"));
     let format = if source.trim_start().starts_with('{') { "json" } else { "hcl2" }.to_owned();
     let submission = Some(JobSubmission { source, format, variables: lines(form.get("variables")), ..JobSubmission::default() });
-    let request = JobRegisterRequest {
-        job,
-        submission,
-        enforce_index: true,
-        job_modify_index: form.number("index")?,
-        ..JobRegisterRequest::default()
-    };
+    let request = JobRegisterRequest { job, submission, enforce_index: true, job_modify_index: index, ..JobRegisterRequest::default() };
     let path = format!("/v1/jobs?namespace={}", encoded_segment(&key.namespace));
     context.call::<JobRegisterResponse>(Method::PUT, &path, &request).await?;
     Ok(components::job_address(&key))

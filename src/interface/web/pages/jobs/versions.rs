@@ -10,6 +10,7 @@ use crate::components::{Severity, encoded_segment, job_arguments};
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::jobs::facts::Tab;
 use crate::pages::projects::releases;
+use crate::subject::Subject;
 use crate::{Search, components, layout};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
@@ -76,15 +77,17 @@ fn go_back(context: &PageContext, version: &Version) -> Html {
 }
 
 fn revert(context: &PageContext, key: &JobKey, number: u64) -> Html {
+    let starts = if context.state.job(key).is_some_and(|job| job.stop) { " The job is stopped now, and this starts it." } else { "" };
     let action = Action {
         name: "revert-job",
         target: &number.to_string(),
         label: &format!("Go back to version {number}…"),
         effect: format!(
             "Registers version {number} again as a new version, with its image digests and its own variables. Data, and \
-             variables that an operator has set, stay. Migrations do not run again. Instances are replaced as the job's update block says."
+             variables that an operator has set, stay. Migrations do not run again. Instances are replaced as the job's update block says.{starts}"
         ),
-        command: format!("pannier job revert {} {number}", job_arguments(key)),
+        command: format!("pannier job revert {} {number}", job_arguments(key)).into(),
+        subject: Subject::Job(key.clone()),
         hidden: &[("namespace", &*key.namespace), ("job", &*key.id), ("version", &number.to_string())],
         inputs: None,
         needs: (Capability::RevertJob, Resource::Job(key)),

@@ -11,10 +11,10 @@ use maud::{Html, html};
 
 use crate::charts::usage::{self, Usage};
 use crate::order::Order;
+use crate::order::has_part;
 use crate::page_context::PageContext;
 use crate::pages::nodes::resources::Amount;
 use crate::{Search, components, layout};
-use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
 use pannier_model::{Node, NodeId, NodeStatus};
 use pannier_wire::types::history::GroupBy;
@@ -39,7 +39,7 @@ fn list(context: &PageContext, search: &Search, usage: &Usage) -> Html {
     let total = state.nodes().count();
     let measured: Vec<Option<NodeId>> = history.series.iter().map(|series| series.node_id.parse().ok()).collect();
     let series_of = |node: &Node| history.series.get(measured.iter().position(|id| *id == Some(node.id))?);
-    let mut found: Vec<&Node> = state.nodes().map(|node| &**node).filter(|node| node.name.contains(part)).collect();
+    let mut found: Vec<&Node> = state.nodes().map(|node| &**node).filter(|node| has_part(&node.name, part)).collect();
     // Nodes with problems come first.
     found.sort_by_key(|node| (rank(node), &node.name));
     let mut rows: Vec<Row<'_>> = found
@@ -75,7 +75,7 @@ fn list(context: &PageContext, search: &Search, usage: &Usage) -> Html {
                             (order.heading("pool", "Pool"))
                         }
                     }
-                    tbody { @for found in shown { (row(state, found)) } }
+                    tbody { @for found in shown { (row(context, found)) } }
                 }
                 (usage.gaps())
             }
@@ -108,11 +108,12 @@ fn compare(column: &str, one: &Row<'_>, other: &Row<'_>) -> Ordering {
     }
 }
 
-fn row(state: &VisibleState, Row { node, amounts }: &Row<'_>) -> Html {
+fn row(context: &PageContext, Row { node, amounts }: &Row<'_>) -> Html {
+    let state = &context.state;
     html! {
         tr id=(node.id) {
             td { (name(node)) small { (host(node)) } }
-            td { (status(node)) }
+            td { (status(context, node)) }
             td class="wide number" { (state.load_of(node).instances) }
             @for amount in amounts { td data-label=(amount.name) { (amount.cell()) } }
             td class="quiet" { (node.datacenter) }
@@ -135,9 +136,11 @@ pub fn is_silent(node: &Node) -> bool {
     node.is_suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected)
 }
 
-pub fn status(node: &Node) -> Html {
+pub fn status(context: &PageContext, node: &Node) -> Html {
     components::state(match node.status {
+        NodeStatus::Ready if context.lost_contact.is_some() => "unknown",
         NodeStatus::Ready if node.is_suspect => "suspect",
+        NodeStatus::Ready if context.unfiltered.is_in_maintenance(node) => "maintenance",
         NodeStatus::Ready if node.drain.is_some() => "draining",
         NodeStatus::Ready if node.is_outdated() => "outdated",
         NodeStatus::Ready if !node.is_placeable() => "ineligible",

@@ -5,13 +5,16 @@ use maud::{Html, html};
 
 use crate::action::{Action, field};
 use crate::charts::{Range, usage};
+use crate::command_line::CommandLine;
 use crate::components::{self, Severity};
 use crate::layout;
 use crate::node_maintenance;
 use crate::page_context::PageContext;
-use crate::pages::{events, migrations, nodes};
+use crate::pages::{alerts, events, migrations, nodes, problems};
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
-use pannier_model::maintenance::Maintenance;
+use pannier_model::condition::ConditionKind;
+use pannier_model::maintenance::{Maintenance, MaintenancePhase};
 use pannier_model::{Eligibility, Node};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::history::GroupBy;
@@ -30,12 +33,15 @@ pub async fn render(context: &PageContext, id: &str) -> Option<Html> {
         [("Summary", address.clone()), ("Events", format!("{address}?tab=events")), ("Attributes", format!("{address}?tab=attributes"))];
     // Hidden instances count, too: the node must not be shut down while they run.
     let remaining = context.state.load_of(node).instances;
-    let maintenance = maintenance(context, node).await;
+    let verdict = Box::pin(verdict(context, node)).await;
+    let blockage = Box::pin(blockage(context, node)).await;
     let content = html! {
-        (components::title(&node.name, &nodes::status(node), &actions(context, node, remaining)))
+        (components::title(&node.name, &nodes::status(context, node), &actions(context, node, remaining)))
         (facts(node))
         (components::tabs(&tabs, tab))
-        (maintenance.unwrap_or_else(|| notice(node, remaining)))
+        (notice(node, remaining))
+        (blockage)
+        (verdict.unwrap_or_default())
         (content)
     };
     Some(layout::page(context, &node.name, nodes::ADDRESS, &content))
@@ -92,32 +98,46 @@ fn facts(node: &Node) -> Html {
     ])
 }
 
-/// The progress of a maintenance, while the node answers.
-async fn maintenance(context: &PageContext, node: &Node) -> Option<Html> {
+/// What `node maintenance` says about switching off a machine that was taken out of service, while its node answers.
+async fn verdict(context: &PageContext, node: &Node) -> Option<Html> {
     let card = |severity, heading: &str, note: &str| components::lead(severity, heading, &html! { (note) }, &html! {}, &html! {});
-    let is_stored = context.site.store.load().object::<Maintenance>(&node.id).is_some();
-    if !is_stored && !is_in_maintenance(context, node) {
+    let is_planned = has_maintenance(context, node);
+    let may_ask = context.state.allows(Capability::NodeWrite, Resource::Node(node.id)) && context.lost_contact.is_none();
+    if (!is_planned && node.is_in_service()) || nodes::is_silent(node) || !may_ask {
         return None;
     }
-    let report = node_maintenance::report(context, node.id).await.ok().filter(|_| !nodes::is_silent(node))?;
+    let report = node_maintenance::report(context, node.id).await.ok()?;
     if let Some(cause) = report.failure() {
         return Some(card(Severity::Bad, "The maintenance has failed", cause));
     }
     let election = report.leader.then(|| "Its server is the leader, so the others will need an election".to_owned());
-    let warnings: Vec<String> =
-        report.warnings.into_iter().chain(election).chain(["End the maintenance when it is back.".to_owned()]).collect();
+    let reminder = is_planned.then(|| "End the maintenance when it is back.".to_owned());
+    let warnings: Vec<String> = report.warnings.into_iter().chain(election).chain(reminder).collect();
     let mut open = [report.obstacles, report.pending].concat();
     if open.is_empty() {
         open.push("the servers take the last steps".to_owned());
     }
-    Some(match report.ready {
-        true => card(Severity::Over, "The machine can be switched off", &warnings.join(". ")),
-        false => card(Severity::Busy, "Maintenance", &format!("Do not switch it off yet: {}.", open.join("; "))),
+    Some(match (report.ready, is_planned) {
+        (true, _) => card(Severity::Over, "The machine can be switched off", &warnings.join(". ")),
+        (false, true) => card(Severity::Busy, "Maintenance", &format!("Do not switch it off yet: {}.", open.join("; "))),
+        (false, false) => card(Severity::Attention, "Do not switch the machine off", &open.join("; ")),
     })
 }
 
-fn is_in_maintenance(context: &PageContext, node: &Node) -> bool {
-    context.site.store.load().is_in_maintenance(node)
+/// Why a drain does not go on.
+async fn blockage(context: &PageContext, node: &Node) -> Html {
+    if node.drain.is_none() && !has_maintenance(context, node) {
+        return html! {};
+    }
+    let mut conditions = alerts::conditions(context).await;
+    conditions.retain(|condition| condition.kind == ConditionKind::DrainBlocked.name() && condition.node_id == node.id.to_string());
+    problems::of_cluster(context, &conditions)
+}
+
+/// One that has failed counts, too.
+fn has_maintenance(context: &PageContext, node: &Node) -> bool {
+    let stored = context.unfiltered.object::<Maintenance>(&node.id);
+    context.unfiltered.is_in_maintenance(node) || stored.is_some_and(|row| matches!(row.phase, MaintenancePhase::Failed(_)))
 }
 
 /// What matters now: missing heartbeats, a problem of the machine, or a drain.
@@ -133,12 +153,9 @@ fn notice(node: &Node, remaining: usize) -> Html {
         }
         @if let Some(drain) = &node.drain {
             (card(Severity::Busy, "Draining", html! {
-                @if remaining == 0 { "The drain is complete: the node can be shut down." }
-                @else { (remaining) @if remaining == 1 { " instance is" } @else { " instances are" } " still running." }
+                (remaining) @if remaining == 1 { " instance is" } @else { " instances are" } " still running."
                 @if let Some(force_at) = drain.force_at { " Remaining instances are stopped " (components::future_time(force_at)) "." }
             }))
-        } @else if remaining == 0 && !node.is_in_service() && !nodes::is_silent(node) {
-            (card(Severity::Over, "The node can be shut down", html! { "Nothing is running here, and nothing new is placed." }))
         }
     }
 }
@@ -146,14 +163,16 @@ fn notice(node: &Node, remaining: usize) -> Html {
 fn actions(context: &PageContext, node: &Node, live: usize) -> Html {
     let id = node.id.to_string();
     let short = node.id.short();
-    let action = |name, label, effect: String, command: &str, inputs| {
-        let command = format!("pannier node {command} {short}");
+    let action = |name, label, effect: String, verb: &str, inputs| {
+        let command = CommandLine::new(format!("pannier node {verb}")).optional("-deadline", "deadline").optional("-for", "duration");
+        let command = command.optional("-reason", "reason").text(&short);
         Action {
             name,
             target: &id,
             label,
             effect,
             command,
+            subject: Subject::Node(id.as_str().into()),
             hidden: &[("node", &id)],
             inputs,
             needs: (Capability::NodeWrite, Resource::Node(node.id)),
@@ -179,16 +198,18 @@ fn actions(context: &PageContext, node: &Node, live: usize) -> Html {
         @if node.hold_at(Timestamp::now()).is_some() {
             (action("release-node", "End the hold…", "Deployments and upgrades reach the node again.".to_owned(), "hold -end", None))
         } @else if node.site().is_some() {
-            (action("hold-node", "Hold…", "Its instances and its agent keep their versions.".to_owned(), "hold -for 24h -reason TEXT", Some(hold)))
+            (action("hold-node", "Hold…", "Its instances and its agent keep their versions.".to_owned(), "hold", Some(hold)))
         }
-        @if is_in_maintenance(context, node) {
+        @if has_maintenance(context, node) {
             (action("bring-back-node", "End the maintenance…", "The node takes work again, and instances move to even out the load.".to_owned(), "maintenance -end", None))
-        } @else if node.drain.is_some() {
+        }
+        @let is_in_maintenance = context.unfiltered.is_in_maintenance(node);
+        @if !is_in_maintenance && node.drain.is_some() {
             (action("undrain-node", "Cancel the drain…", "The remaining instances stay, and new ones may be placed here again.".to_owned(), "drain -disable", None))
-        } @else {
+        } @else if !is_in_maintenance {
             @let effect = "Moves the volumes and the instances to other nodes, so that the machine can be switched off. Nothing changes if the cluster cannot do without it.";
             (action("maintain-node", "Maintenance…", effect.to_owned(), "maintenance", None))
-            (action("drain-node", "Drain…", drained, "drain -enable -deadline 1h", Some(field("Stop remaining instances after", &deadline))))
+            (action("drain-node", "Drain…", drained, "drain -enable", Some(field("Stop remaining instances after", &deadline))))
             @if node.eligibility == Eligibility::Eligible {
                 (action("disable-node", "Make ineligible…", "Nothing new is placed here. Running instances stay.".to_owned(), "eligibility -disable", None))
             } @else {

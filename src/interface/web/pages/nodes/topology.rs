@@ -51,7 +51,7 @@ pub fn render(context: &PageContext, name: &str) -> Html {
         @if nodes.is_empty() { (components::empty("No node has joined.", &html! {})) }
         @for ((datacenter, pool), nodes) in &places {
             @let picture = html! {
-                @if is_detailed { div class="nodes" { @for node in nodes { (card(state, node, selected, max_jobs)) } } }
+                @if is_detailed { div class="nodes" { @for node in nodes { (card(context, node, selected, max_jobs)) } } }
                 @else {
                     @let rows = nodes.len().div_ceil(COLUMNS);
                     div class="card" {
@@ -79,7 +79,8 @@ struct Share {
 }
 
 /// A row for each job: first the selected one, then the largest. The bar of each row begins where the one above ends.
-fn card(state: &VisibleState, node: &Node, selected: Option<&JobKey>, max_jobs: usize) -> Html {
+fn card(context: &PageContext, node: &Node, selected: Option<&JobKey>, max_jobs: usize) -> Html {
+    let state = &context.state;
     let mut by_job: BTreeMap<&JobKey, Share> = BTreeMap::new();
     for row in state.allocations_on_node(node.id).filter(|row| !row.is_terminal()) {
         let share = by_job.entry(&row.job.key).or_default();
@@ -114,7 +115,7 @@ fn card(state: &VisibleState, node: &Node, selected: Option<&JobKey>, max_jobs: 
     let rest = state.load_of(node).instances.saturating_sub(shown.instances);
     html! {
         div class="card" id=(node.id) {
-            header class="row" { (nodes::name(node)) span class="end" { (nodes::status(node)) } }
+            header class="row" { (nodes::name(node)) span class="end" { (nodes::status(context, node)) } }
             table {
                 thead { tr { th { "Job" } @for resource in &resources { th { (resource.name) } } } }
                 tbody {

@@ -7,6 +7,7 @@ use crate::components::{self, Severity, encoded_segment};
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::jobs::run::{self, Fields};
 use crate::pages::sources;
+use crate::subject::Subject;
 use crate::{layout, project_api};
 use pannier_auth::{Capability, Resource};
 use pannier_compose::HIDDEN;
@@ -72,7 +73,8 @@ pub async fn render(context: &PageContext, key: &JobKey, job: &JobKey) -> Result
             (cautions(context, key, stored.as_ref(), text))
         }
     };
-    let fields = Fields { source: text, namespace: &key.namespace, project: Some(&*key.id), is_edit: true, ..Fields::default() };
+    let subject = Some(Subject::Project(key.clone()));
+    let fields = Fields { source: text, namespace: &key.namespace, project: Some(&*key.id), is_edit: true, subject, ..Fields::default() };
     Ok(run::show(context, &fields, &notes))
 }
 

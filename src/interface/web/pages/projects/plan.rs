@@ -7,17 +7,15 @@ use super::releases;
 use crate::components::{self, Severity};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
-use crate::pages::jobs::run::lines;
+use crate::pages::jobs::run::{lines, plan_button};
 use crate::pages::project_variables;
 use crate::project_api;
 use pannier_model::JobKey;
 use pannier_model::project::values_path;
 use pannier_model::variable::VariableKey;
+use pannier_util::shell::quoted;
 use pannier_wire::types::project::{ReleasePlan, ReleaseRequest};
 use pannier_wire::types::status::RefusalCode;
-
-/// The fields that the plan hands on to the release.
-const FIELDS: [&str; 6] = ["namespace", "project", "edit", "source", "variables", "profiles"];
 
 /// The name in the file wins, unless a project is edited: that may have been deployed with `-p`.
 async fn project_name(form: &Form) -> Result<Option<String>, RequestError> {
@@ -81,6 +79,7 @@ pub async fn render(context: &PageContext, form: &Form) -> Result<Html, RequestE
     let (key, plan) = Box::pin(dry_run(context, form)).await?;
     let stored = Stored::read(context, &key).await?;
     let index = modify_index(context, &key);
+    let profiles: String = request(form)?.profiles.iter().map(|name| format!("--profile {} ", quoted(name))).collect();
     let can_deploy = plan.refusals.iter().all(|refusal| matches!(refusal.code, RefusalCode::Volume | RefusalCode::Unplaced));
     Ok(html! {
         section class="card version plan" {
@@ -96,16 +95,13 @@ pub async fn render(context: &PageContext, form: &Form) -> Result<Html, RequestE
                 div class="foot" { (Severity::Attention.label("Warnings")) pre class="output" tabindex="0" { (plan.warnings.join("\n")) } }
             }
             @if can_deploy {
-                form class="foot row" method="post" action="/ui/jobs/run" {
-                    input type="hidden" name="proof" value=(context.form_proof());
-                    input type="hidden" name="index" value=(index);
-                    @for name in FIELDS { input type="hidden" name=(name) value=(lines(form.get(name))); }
+                div class="foot row" {
                     @if !plan.refusals.is_empty() {
-                        label { input type="checkbox" name="switch_volumes" required; " Switch the volumes, and start without that data" }
+                        label { input type="checkbox" form="editor" name="switch_volumes" required; " Switch the volumes, and start without that data" }
                     }
-                    button class=(if plan.refusals.is_empty() { "go" } else { "danger" }) { "Deploy this" }
+                    (plan_button(form, index, if plan.refusals.is_empty() { "go" } else { "danger" }, "Deploy this"))
                     @if form.has("variables") { "The cluster keeps the variables for later deployments." }
-                    div class="end" { (components::command(&super::command(&key, "up -d"))) }
+                    div class="end" { (components::command(&super::command(&key, &format!("{profiles}up -d --remove-orphans")))) }
                 }
             }
         }
@@ -113,12 +109,12 @@ pub async fn render(context: &PageContext, form: &Form) -> Result<Html, RequestE
 }
 
 /// Returns the page of the project.
-pub async fn deploy(context: &PageContext, form: &Form) -> Result<String, RequestError> {
+pub async fn deploy(context: &PageContext, form: &Form, index: u64) -> Result<String, RequestError> {
     let (key, plan) = Box::pin(dry_run(context, form)).await?;
     if let Some(refusal) = plan.refusals.first() {
         return Err(RequestError::bad(refusal.message.as_str()));
     }
-    if modify_index(context, &key).to_string() != form.get("index") {
+    if modify_index(context, &key) != index {
         return Err(RequestError::bad("the project has changed since the plan; plan it again"));
     }
     project_api::submit(context, &key, &request(form)?).await?;

@@ -4,7 +4,9 @@ use maud::{Html, html};
 
 use super::{line_difference, releases};
 use crate::action::Action;
+use crate::command_line::CommandLine;
 use crate::page_context::{PageContext, RequestError};
+use crate::subject::Subject;
 use crate::{components, layout, project_api};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
@@ -79,6 +81,7 @@ fn roll_back(context: &PageContext, key: &JobKey, number: u64) -> Html {
         label { input type="checkbox" name="rerun"; " Run its migrations again" }
         label { input type="checkbox" name="switch_volumes"; " Allow services to switch volumes" }
     };
+    let command = CommandLine::new(super::command(key, &format!("rollback {number}")));
     let action = Action {
         name: "roll-back-project",
         target: &number,
@@ -86,7 +89,8 @@ fn roll_back(context: &PageContext, key: &JobKey, number: u64) -> Html {
         effect: format!(
             "Restores all services and schedules of release {number}. The data in volumes and the stored variables stay as they are."
         ),
-        command: super::command(key, &format!("rollback {number}")),
+        command: command.switch("--rerun", "rerun").switch("--switch-volumes", "switch_volumes"),
+        subject: Subject::Project(key.clone()),
         hidden: &[("namespace", &*key.namespace), ("project", &*key.id), ("release", &number)],
         inputs: Some(inputs),
         needs: (Capability::RevertJob, Resource::Job(key)),

@@ -6,6 +6,7 @@ use crate::action::Action;
 use crate::components::{self, Severity};
 use crate::page_context::{PageContext, RequestError};
 use crate::project_api;
+use crate::subject::Subject;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
@@ -89,7 +90,8 @@ fn cancel(context: &PageContext, key: &JobKey, release: &ProjectRelease) -> Html
         target: &number,
         label: "Cancel the release…",
         effect: "Ends the release as failed. By default, the project goes back to what ran before.".to_owned(),
-        command: format!("pannier operator api -X PUT {}", quoted(&project_api::cancel_address(key, release.number))),
+        command: format!("pannier operator api -X PUT {}", quoted(&project_api::cancel_address(key, release.number))).into(),
+        subject: Subject::None,
         hidden: &[("namespace", &*key.namespace), ("project", &*key.id), ("release", &number)],
         inputs: None,
         needs: (Capability::RegisterJob, Resource::Job(key)),

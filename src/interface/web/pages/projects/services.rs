@@ -6,9 +6,11 @@ use maud::{Html, html};
 use crate::action::{Action, field};
 use crate::charts::usage::{self, Usage};
 use crate::charts::{Marker, Range};
+use crate::command_line::CommandLine;
 use crate::components::{self, Severity, encoded_segment, job_arguments};
 use crate::page_context::PageContext;
 use crate::pages::jobs::{facts, version_history};
+use crate::subject::Subject;
 use crate::terminal;
 use pannier_auth::{Capability, Resource};
 use pannier_model::verdict::{Failure, Verdict};
@@ -71,11 +73,13 @@ fn service(
     let mut rows: Vec<&Allocation> = live.map(|row| &**row).collect();
     rows.sort_by_key(|row| row.index);
     let running = rows.iter().find(|row| row.client_status == AllocClientStatus::Running && !row.is_stopped_in_place());
-    let (arguments, chosen) = (job_arguments(&job.key), format!("group:{}", group.name));
-    let action = |name, label, effect: &str, command, group: &str, inputs, capability| {
+    let arguments = job_arguments(&job.key);
+    let action = |name, label, effect: &str, command, inputs, capability| {
+        let group = &*group.name;
+        let subject = Subject::Job(job.key.clone());
         let hidden = [("namespace", &*job.key.namespace), ("job", &*job.key.id), ("group", group), ("tab", "project")];
         let needs = (capability, Resource::Job(&job.key));
-        Action { name, target: group, label, effect: effect.to_owned(), command, hidden: &hidden, inputs, needs }.render(context)
+        Action { name, target: group, label, effect: effect.to_owned(), command, subject, hidden: &hidden, inputs, needs }.render(context)
     };
     let count = field("Containers", &html! { input type="number" name="count" min="0" value=(group.count) required; });
     let actions = html! {
@@ -84,12 +88,12 @@ fn service(
         }
         @if let Some(row) = running {
             (terminal::action(context, row))
-            @let command = format!("pannier job restart -group {} {arguments}", quoted(&group.name));
-            (action("restart-job", "Restart…", "Restarts the containers of this service, one at a time.", command, &chosen, None, Capability::AllocLifecycle))
+            @let command = CommandLine::new(format!("pannier job restart -group {} {arguments}", quoted(&group.name)));
+            (action("restart-job", "Restart…", "Restarts the containers of this service, one at a time.", command, None, Capability::AllocLifecycle))
         }
         @if !job.stop && job.job_type != JobType::System {
-            @let command = format!("pannier job scale {arguments} {} COUNT", quoted(&group.name));
-            (action("scale-job", "Scale…", "Changes the number of containers until the next `up`.", command, &group.name, Some(count), Capability::ScaleJob))
+            @let command = CommandLine::new(format!("pannier job scale {arguments} {}", quoted(&group.name))).required("", "count", "COUNT");
+            (action("scale-job", "Scale…", "Changes the number of containers until the next `up`.", command, Some(count), Capability::ScaleJob))
         }
     };
     let is_unreachable = |row: &Allocation| context.state.verdict(row) == Verdict::Failed(Failure::NodeUnreachable);

@@ -2,14 +2,14 @@
 
 use maud::{Html, html};
 
-use crate::action::token_field;
+use crate::action::{namespace_field, token_field};
+use crate::command_line::CommandLine;
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::variables::{self, ADDRESS};
 use crate::{components, layout};
 use pannier_auth::{Capability, Resource};
 use pannier_model::variable::Items;
-use pannier_wire::types::namespace::Namespace;
 use pannier_wire::types::variable::Variable;
 
 /// What the form contains. Its first rows are the stored items, in their order.
@@ -41,6 +41,11 @@ fn as_in_field(text: &str) -> String {
 }
 
 impl Draft {
+    /// In the namespace that the viewer has chosen.
+    pub fn new(context: &PageContext) -> Self {
+        Self { namespace: context.namespace().unwrap_or_default().to_owned(), ..Self::default() }
+    }
+
     pub fn of_variable(variable: Variable) -> Self {
         let rows = variable.items.into_iter().flatten().map(|(name, value)| Row { name, value, is_removed: false });
         Self { namespace: variable.namespace, path: variable.path, index: variable.modify_index, rows: rows.collect() }
@@ -51,7 +56,7 @@ impl Draft {
             let field = |kind: &str| as_in_field(form.get(&format!("{kind}:{number}")));
             Row { name: field("name"), value: field("value"), is_removed: !field("remove").is_empty() }
         };
-        let rows = (0..form.checked("name").len()).map(row).collect();
+        let rows = (0..form.count("name")).map(row).collect();
         Ok(Self {
             namespace: form.needed("namespace")?.to_owned(),
             path: form.get("path").trim().to_owned(),
@@ -90,17 +95,18 @@ pub fn render(context: &PageContext, draft: &Draft, problem: &str) -> Html {
     let title = if is_new { "Add a variable" } else { &draft.path };
     let blank = Row::default();
     let rows = draft.rows.iter().chain(draft.rows.last().is_none_or(|last| !last.is_blank()).then_some(&blank));
+    let command = CommandLine::new(format!("pannier var put -check-index {}", draft.index)).optional("-namespace", "namespace");
     let content = html! {
         (components::title(title, &html! {}, &html! {}))
         @if !problem.is_empty() {
             div role="alert" { (components::lead(components::Severity::Bad, "Nothing was saved", &html! { (problem) }, &html! {}, &html! {})) }
         }
         form class="card editor" method="post" action="/ui/do/save-variable" autocomplete="off" {
-            input type="hidden" name="proof" value=(context.form_proof());
+            (context.form_fields())
             input type="hidden" name="index" value=(draft.index);
             @if is_new {
                 div class="item" {
-                    label { "Namespace" (namespaces(context, &draft.namespace)) }
+                    (namespaces(context, &draft.namespace))
                     label { "Path" input name="path" value=(draft.path) placeholder="nomad/jobs/web" spellcheck="false" required; }
                 }
             } @else {
@@ -122,9 +128,8 @@ pub fn render(context: &PageContext, draft: &Draft, problem: &str) -> Html {
                 a class="button" href=(ADDRESS) { "Cancel" }
                 @if !is_new { span { "Saving is refused if the variable has changed in the meantime." } }
             }
+            div class="foot" { (command.required("", "path", "PATH").text("NAME=VALUE").render()) }
         }
-        @let (namespace, path) = if draft.path.is_empty() { ("default", "PATH") } else { (draft.namespace.as_str(), draft.path.as_str()) };
-        (components::command(&format!("{} NAME=VALUE", variables::command(&format!("put -check-index {}", draft.index), namespace, path))))
     };
     layout::still(context, title, ADDRESS, &content)
 }
@@ -135,12 +140,7 @@ fn namespaces(context: &PageContext, chosen: &str) -> Html {
         let (capability, resource) = variables::needs(context, Capability::VariablesWrite, Resource::AnyIn(name));
         context.state.allows(capability, resource)
     };
-    let chosen = if chosen.is_empty() { "default" } else { chosen };
-    html! {
-        select name="namespace" {
-            @for name in context.state.objects::<Namespace>().keys() { @if may_write(name) { option value=(name) selected[name == chosen] { (name) } } }
-        }
-    }
+    namespace_field(context, chosen, may_write)
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@ use maud::{Html, html};
 
 use crate::action::{Action, token_field};
 use crate::order::Order;
+use crate::order::has_part;
 use crate::page_context::PageContext;
+use crate::subject::Subject;
 use crate::{Search, components, layout};
 use pannier_auth::{Capability, Loopback, Principal, Resource};
 use pannier_model::variable::Variable;
@@ -18,10 +20,12 @@ pub const NEW: &str = "/ui/variables/new";
 /// `search.q` is a part of the path.
 pub fn render(context: &PageContext, search: &Search) -> Html {
     let (part, namespace) = (search.q.as_str(), search.namespace.as_str());
-    let rows: Vec<_> = context.state.variables("").filter(|row| row.key.path.contains(part) && context.shows(&row.key.namespace)).collect();
+    let rows: Vec<_> =
+        context.state.variables("").filter(|row| has_part(&row.key.path, part) && context.shows(&row.key.namespace)).collect();
     let (shown, parts) = Order::new(ADDRESS, &[("q", part), ("namespace", namespace)], "").part(&rows, search.page);
     let (capability, resource) = needs(context, Capability::VariablesWrite, Resource::Any);
-    let add = html! { @if context.state.allows(capability, resource) { a class="button" href=(NEW) { "Add a variable" } } };
+    let query = context.namespace().map(|name| format!("?namespace={}", components::encoded_segment(name))).unwrap_or_default();
+    let add = html! { @if context.state.allows(capability, resource) { a class="button" href={ (NEW) (query) } { "Add a variable" } } };
     let content = html! {
         (components::title("Variables", &html! {}, &add))
         @if rows.is_empty() && part.is_empty() {
@@ -69,7 +73,7 @@ pub fn needs<'a>(context: &PageContext, capability: Capability, resource: Resour
 }
 
 /// The command `pannier var VERB` for a variable.
-pub fn command(verb: &str, namespace: &str, path: &str) -> String {
+fn command(verb: &str, namespace: &str, path: &str) -> String {
     let namespace = if namespace == "default" { String::new() } else { format!("-namespace {} ", quoted(namespace)) };
     format!("pannier var {verb} {namespace}{}", quoted(path))
 }
@@ -83,7 +87,8 @@ fn actions(context: &PageContext, row: &Variable) -> Html {
             target: &format!("{path}@{namespace}"),
             label,
             effect,
-            command: command(verb, namespace, path),
+            command: command(verb, namespace, path).into(),
+            subject: Subject::Variable { namespace: namespace.into(), path: path.into() },
             hidden: &[("namespace", namespace), ("path", path), ("index", &index)],
             inputs: Some(token_field(context)),
             needs: needed(capability),

@@ -1,0 +1,67 @@
+//! The restores and moves of volumes that have failed. Whoever has started them may not be watching any more.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::volumes::title_of;
+use super::{Conditions, condition};
+use pannier_model::Volume;
+use pannier_model::condition::{Condition, ConditionKind, Subject};
+use pannier_model::volume_backup::{BackupSubject, Backups, CANCELLED};
+use pannier_model::volume_move::{MovePhase, TrialStatus, VolumeMove};
+use pannier_state::State;
+use pannier_state::explanation::namespace_flag;
+use pannier_util::clock::Timestamp;
+
+/// The servers keep a move for the same time.
+const RESTORE_SHOWN: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
+    add_restores(found, state, now);
+    add_moves(found, state);
+}
+
+/// A volume that has no data without its restore has the condition of its backups.
+fn add_restores(found: &mut Conditions, state: &State, now: Timestamp) {
+    for row in state.objects::<Backups>().filter(|row| row.run.is_none() && !row.awaits_restore) {
+        let BackupSubject::Volume(id) = row.subject else { continue };
+        let Some(last) = row.last_run.as_ref().filter(|last| last.is_restore) else { continue };
+        let Some(error) = last.error.as_deref().filter(|error| *error != CANCELLED) else { continue };
+        if let Some(volume) = state.volume(id).filter(|volume| !volume.is_deleted())
+            && now.waited_since(last.started_at) < RESTORE_SHOWN
+        {
+            let title = format!("The restore of volume {} has failed", title_of(volume));
+            found.add(about(volume, ConditionKind::RestoreFailed, &title, error, last.started_at));
+        }
+    }
+}
+
+/// Only the newest move of a volume counts, apart from the way back that undoes it.
+fn add_moves(found: &mut Conditions, state: &State) {
+    let mut seen = BTreeSet::new();
+    for row in state.objects::<VolumeMove>().rev().filter(|row| !state.is_way_back(row)) {
+        let newest = row.volumes.iter().filter(|moved| seen.insert(moved.id));
+        for volume in newest.filter_map(|moved| state.volume(moved.id)).filter(|volume| !volume.is_deleted()) {
+            if let Some(cause) = failure_of(row) {
+                let title = format!("The move of volume {} has failed", title_of(volume));
+                found.add(about(volume, ConditionKind::MoveFailed, &title, cause, row.updated_at));
+            }
+        }
+    }
+}
+
+fn failure_of(row: &VolumeMove) -> Option<&str> {
+    match (&row.phase, row.trial_status()) {
+        (MovePhase::Failed(cause), _) => Some(cause),
+        (_, Some(TrialStatus::Returning { cause, .. } | TrialStatus::Returned { cause } | TrialStatus::CannotReturn { cause, .. })) => {
+            Some(cause)
+        }
+        _ => None,
+    }
+}
+
+fn about(volume: &Volume, kind: ConditionKind, title: &str, cause: &str, since: Timestamp) -> Condition {
+    let subject = Subject::Volume { namespace: volume.namespace.clone(), id: volume.id };
+    let commands = [format!("pannier volume status{} {}", namespace_flag(&volume.namespace), volume.id.short())];
+    Condition { since: Some(since), ..condition(kind, subject, &volume.name, title, cause, &commands) }
+}
