@@ -75,7 +75,7 @@ fn without_a_quorum_pages_name_the_silent_servers_and_call_nothing_healthy() {
 
     cluster.cut_power("s2");
     cluster.cut_power("s1");
-    let names_both = "['s1', 's2'].every((name) => document.querySelector('.old')?.innerText.match(`server ${name}.* does not answer`))";
+    let names_both = "['s1', 's2'].every((name) => document.querySelector('.old')?.innerText.match(`Server ${name}.* does not answer`))";
     browser.wait("both servers", names_both);
     let text = browser.text();
     assert!(["No problems", " healthy", " ready"].iter().all(|word| !text.contains(word)), "{text}");

@@ -103,8 +103,14 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     let has_condition = || agent.get("/v1/alerts").to_string().contains("restore-failed");
     std::fs::rename(&target, target.with_extension("away")).unwrap();
     restore(&mut browser, "shop_data", "The restore has failed");
-    assert!(has_condition());
+    std::fs::remove_dir_all(&target).ok();
     std::fs::rename(target.with_extension("away"), &target).unwrap();
+    // A later backup does not hide the failure.
+    inside("db", "echo saved > /data/row");
+    agent.cli_ok(&["volume", "backup", "shop_data"]);
+    inside("db", "echo later > /data/row");
+    assert!(has_condition());
+    browser.open(&address);
     restore(&mut browser, "shop_data", "The volume got the backup");
     assert!(!has_condition());
     agent.wait("the saved row", || inside("db", "cat /data/row") == "saved\n");

@@ -83,6 +83,47 @@ fn a_tick_stays_with_its_policy_and_outlasts_the_session() {
 }
 
 #[test]
+fn a_double_click_on_a_slow_link_runs_a_job_once_and_hides_no_refusal() {
+    let Some(mut browser) = browser() else { return };
+    let agent = TestAgent::start();
+    agent.run_job(
+        &script("report", 1, "true")
+            .replacen('{', "{\n type = \"batch\"", 1)
+            .replace("min_healthy_time = \"0s\"", "")
+            .replace("update {", "meta {"),
+    );
+    agent.wait_count("report", "complete", 1);
+    let double_click = |browser: &mut Browser, before: &dyn Fn()| {
+        browser.open(&format!("{}/ui/jobs/report@default", agent.address()));
+        browser.wait("the form", "document.querySelector('[id^=start-job]')");
+        let place = browser.evaluate(
+            "window.isOld = true; document.querySelector('[id^=start-job] summary').click();
+             (({x, y}) => ({x: x + 5, y: y + 5}))(document.querySelector('details[open] button').getBoundingClientRect())",
+        );
+        before();
+        for (kind, count) in [("mousePressed", 1), ("mouseReleased", 1), ("mousePressed", 2), ("mouseReleased", 2)] {
+            browser.call(
+                "Input.dispatchMouseEvent",
+                json!({"type": kind, "x": place["x"], "y": place["y"], "button": "left", "clickCount": count}),
+            );
+        }
+    };
+    browser.call(
+        "Network.emulateNetworkConditions",
+        json!({"offline": false, "latency": 200, "downloadThroughput": -1, "uploadThroughput": -1}),
+    );
+    double_click(&mut browser, &|| ());
+    browser.wait("the next page", "!window.isOld");
+    agent.wait_count("report", "complete", 2);
+    // One run takes a stop and a start.
+    assert_eq!(agent.get("/v1/job/report")["Version"], 2);
+
+    double_click(&mut browser, &|| drop(agent.cli_ok(&["job", "start", "report"])));
+    browser.wait("the refusal", "document.querySelector('details[open] .refusal')?.innerText.includes('the job has changed')");
+    assert_eq!(agent.get("/v1/job/report")["Version"], 4);
+}
+
+#[test]
 fn an_edit_runs_the_planned_text_and_undoes_no_other_change() {
     let Some(mut browser) = browser() else { return };
     let agent = TestAgent::start();

@@ -23,7 +23,7 @@ enum Kind {
     Words,
     /// The flag alone, if the field has a value.
     Switch,
-    /// The value is written for a shell already.
+    /// The value has several words, with quotes as in a shell.
     Verbatim,
 }
 

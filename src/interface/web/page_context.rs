@@ -132,6 +132,15 @@ impl RequestError {
         Self { status: StatusCode::BAD_REQUEST, message: message.into() }
     }
 
+    /// An error after which a write may still be carried out stays one, so that the browser keeps the form for another attempt.
+    pub fn into_refusal(self) -> Result<Self, Self> {
+        if matches!(self.status, StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT) {
+            Err(self)
+        } else {
+            Ok(self)
+        }
+    }
+
     pub fn timeout() -> Self {
         Self { status: StatusCode::GATEWAY_TIMEOUT, message: "the node does not answer; try again later".to_owned() }
     }

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 
 use crate::components::encoded_segment;
 use crate::page_context::{PageContext, RequestError};
+use crate::subject::Subject;
 use pannier_model::JobKey;
 use pannier_wire::types::project::{ProjectRelease, ProjectStatus, ReleaseRequest, ReleaseResponse};
 
@@ -52,6 +53,7 @@ pub async fn submit(context: &PageContext, key: &JobKey, request: &ReleaseReques
         }
         attempts += 1;
         tokio::time::sleep(TURN_INTERVAL).await;
+        Subject::Project(key.clone()).check_again(context)?;
     }
 }
 

@@ -62,8 +62,17 @@ impl Subject {
         if subject.version(context) == form.get("seen") {
             return Ok(());
         }
-        let message = format!("Nothing was done, because the {} has changed since this form was shown.", subject.noun());
-        Err(RequestError { status: StatusCode::CONFLICT, message })
+        Err(subject.conflict())
+    }
+
+    /// For a form that has had to wait: refuses it if the subject has changed since its request began.
+    pub fn check_again(&self, context: &PageContext) -> Result<(), RequestError> {
+        if self.facts(&context.unfiltered) == self.facts(&context.site.store.load()) { Ok(()) } else { Err(self.conflict()) }
+    }
+
+    fn conflict(&self) -> RequestError {
+        let message = format!("Nothing was done, because the {} has changed since this form was shown.", self.noun());
+        RequestError { status: StatusCode::CONFLICT, message }
     }
 
     /// The key keeps a viewer from testing guesses about a subject that they may not read.

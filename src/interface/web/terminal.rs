@@ -64,6 +64,7 @@ pub fn page(context: &PageContext, form: &Form) -> Result<Html, RequestError> {
     let command = serde_json::to_string(&words).map_err(|error| RequestError::bad(error.to_string()))?;
     let address =
         format!("/ui/terminal/{id}?task={}&command={}&proof={}", encoded_segment(task), encoded_segment(&command), context.form_proof());
+    let text = words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
     let content = html! {
         h1 { (task) " of " a href={ "/ui/allocations/" (id) } { (row.name()) } }
         noscript { p class="bad" { "A terminal needs JavaScript. " } }

@@ -1,6 +1,7 @@
 //! Finds the lines of a chunk that match a query.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
@@ -14,6 +15,10 @@ const MAX_COMPILED: usize = 2 << 20;
 
 /// Lines are searched in blocks of about this many bytes.
 const BLOCK_SIZE: usize = 4096;
+
+const ESCAPE: u8 = 0x1b;
+
+static COLOUR: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\x1b\[[0-?]*[ -/]*[@-~]").expect("the pattern is valid"));
 
 #[derive(Debug, thiserror::Error)]
 pub enum PatternError {
@@ -49,7 +54,13 @@ impl Matcher {
 
     pub(crate) fn matches(&self, line: &[u8]) -> bool {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
-        self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(line)) && (self.fields.is_empty() || self.has_fields(line))
+        self.has_pattern(line) && (self.fields.is_empty() || self.has_fields(line))
+    }
+
+    /// Users search for the text that they see, which has no control sequences.
+    fn has_pattern(&self, text: &[u8]) -> bool {
+        let Some(pattern) = &self.pattern else { return true };
+        pattern.is_match(text) || (memchr::memchr(ESCAPE, text).is_some() && pattern.is_match(&COLOUR.replace_all(text, b"")))
     }
 
     fn has_fields(&self, line: &[u8]) -> bool {
@@ -73,7 +84,7 @@ impl Matcher {
         while start < chunk.data.len() && !cancellation.is_cancelled() {
             let last_byte = chunk.data.len().min(start + BLOCK_SIZE) - 1;
             let end = chunk.line_at(start, last_byte).end;
-            if self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&chunk.data[start..end])) {
+            if self.has_pattern(&chunk.data[start..end]) {
                 let lines = chunk.lines_from(start).take_while(|line| line.start < end);
                 found.extend(lines.filter(|line| self.matches(&chunk.data[line.clone()])));
             }
@@ -104,6 +115,12 @@ mod tests {
             let expected: Vec<_> = chunk.lines_from(0).filter(|line| matcher.matches(&chunk.data[line.clone()])).collect();
             assert!(matcher.find(&chunk, &CancellationToken::default()) == expected, "{pattern}");
         }
+    }
+
+    #[test]
+    fn text_is_found_across_a_colour() {
+        let chunk = Chunk { data: b"ok\n\x1b[31mERROR\x1b[0m no disk\n".to_vec(), ..Chunk::default() };
+        assert_eq!(matcher("^ERROR no").find(&chunk, &CancellationToken::default()).len(), 1);
     }
 
     #[test]

@@ -46,10 +46,10 @@ pub const SCENES: &[Scene] = &[
     policy,
     role,
     |_, _| "/ui/servers".to_owned(),
+    node,
     held_node,
     ineligible_node,
     draining_node,
-    node,
 ];
 
 const SLEEP: &str = "exec sleep 999";

@@ -85,6 +85,9 @@ pub struct Backups {
     /// A user lets the new volume start empty beside the backups of an earlier one. It counts until the volume's first backup.
     #[serde(default)]
     pub starts_empty: bool,
+    /// Later backups replace `last_run`, but not this.
+    #[serde(default)]
+    pub last_restore: Option<EndedRun>,
 }
 
 /// The data that stayed on a node when its volume was restored on another one. Nothing uses or removes it.
@@ -238,6 +241,14 @@ pub enum RunStatus {
 }
 
 impl Backups {
+    /// The format level that added `last_restore`.
+    pub const LAST_RESTORE_SINCE: u32 = 19;
+
+    /// The last restore, for a day after its start. The servers keep the outcome of a move for the same time.
+    pub fn recent_restore(&self, now: Timestamp) -> Option<&EndedRun> {
+        self.last_restore.as_ref().filter(|last| now.waited_since(last.started_at) < Duration::from_secs(24 * 3600))
+    }
+
     pub fn new(subject: BackupSubject, repository: Text, tag: Text, now: Timestamp) -> Self {
         Self {
             subject,
@@ -263,6 +274,7 @@ impl Backups {
             local: None,
             is_paused: false,
             starts_empty: false,
+            last_restore: None,
         }
     }
 

@@ -1,7 +1,6 @@
 //! The restores and moves of volumes that have failed. Whoever has started them may not be watching any more.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::volumes::title_of;
 use super::{Conditions, condition};
@@ -13,9 +12,6 @@ use pannier_state::State;
 use pannier_state::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 
-/// The servers keep a move for the same time.
-const RESTORE_SHOWN: Duration = Duration::from_secs(24 * 3600);
-
 pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
     add_restores(found, state, now);
     add_moves(found, state);
@@ -23,13 +19,11 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
 
 /// A volume that has no data without its restore has the condition of its backups.
 fn add_restores(found: &mut Conditions, state: &State, now: Timestamp) {
-    for row in state.objects::<Backups>().filter(|row| row.run.is_none() && !row.awaits_restore) {
+    for row in state.objects::<Backups>().filter(|row| !row.awaits_restore) {
         let BackupSubject::Volume(id) = row.subject else { continue };
-        let Some(last) = row.last_run.as_ref().filter(|last| last.is_restore) else { continue };
+        let Some(last) = row.recent_restore(now) else { continue };
         let Some(error) = last.error.as_deref().filter(|error| *error != CANCELLED) else { continue };
-        if let Some(volume) = state.volume(id).filter(|volume| !volume.is_deleted())
-            && now.waited_since(last.started_at) < RESTORE_SHOWN
-        {
+        if let Some(volume) = state.volume(id).filter(|volume| !volume.is_deleted()) {
             let title = format!("The restore of volume {} has failed", title_of(volume));
             found.add(about(volume, ConditionKind::RestoreFailed, &title, error, last.started_at));
         }

@@ -99,6 +99,7 @@ impl VisibleState {
             paused,
             run: row.run.as_ref().filter(|run| run.local.is_none() || run.is_restore()).map(describe_run),
             last_run: row.last_run.as_ref().map(describe_result),
+            last_restore: row.recent_restore(Timestamp::now()).map(describe_result),
         })
     }
 }

@@ -43,6 +43,7 @@ pub async fn save_policy(context: &PageContext, form: &Form) -> Result<Outcome, 
     let Err(rejection) = with_token(context, form).call::<Value>(Method::PUT, &path, &policy).await else {
         return Ok(Outcome::Back(POLICIES.to_owned()));
     };
+    let rejection = rejection.into_refusal()?;
     let problem = match (rejection.status, policy.modify_index) {
         (StatusCode::CONFLICT, 0) => "A policy with this name exists. Choose another name, or edit that policy.",
         (StatusCode::CONFLICT, _) => "Somebody has changed the policy meanwhile. Copy your text, and open the policy again.",
@@ -59,8 +60,7 @@ pub async fn save_role(context: &PageContext, form: &Form) -> Result<Outcome, Re
         policies: form.checked("policy").into_iter().map(|name| AclPolicyLink { name }).collect(),
         ..AclRole::default()
     };
-    let path = if role.id.is_empty() { "/v1/acl/role".to_owned() } else { format!("/v1/acl/role/{}", encoded_segment(&role.id)) };
-    with_token(context, form).call::<Value>(Method::PUT, &path, &role).await?;
+    with_token(context, form).call::<Value>(Method::PUT, "/v1/acl/role", &role).await?;
     Ok(Outcome::Back(ROLES.to_owned()))
 }
 

@@ -19,7 +19,10 @@ pub async fn create(context: &PageContext, form: &Form) -> Result<Outcome, Reque
     let address = format!("/v1/source/{}", encoded_segment(name));
     let token = Some(text("password")).filter(|token| !token.is_empty());
     // The settings are checked before a secret is stored.
-    context.open(Method::PUT, &address, &SourceRequest { settings: settings.clone(), replace: false, paused: token.is_some() }).await?;
+    let in_namespace = format!("{address}?namespace={}", encoded_segment(namespace));
+    context
+        .open(Method::PUT, &in_namespace, &SourceRequest { settings: settings.clone(), replace: false, paused: token.is_some() })
+        .await?;
     if let Some(token) = token {
         settings.credentials = free_path(context, namespace, name);
         let items: Items = [("username", text("username")), ("password", token)]
@@ -34,7 +37,7 @@ pub async fn create(context: &PageContext, form: &Form) -> Result<Outcome, Reque
             let exists = || RequestError::bad(format!("the variable {} has just been created: try again", settings.credentials));
             return Err(if error.status == StatusCode::CONFLICT { exists() } else { error });
         }
-        context.open(Method::PUT, &address, &SourceRequest { settings, replace: true, paused: false }).await?;
+        context.open(Method::PUT, &in_namespace, &SourceRequest { settings, replace: true, paused: false }).await?;
         context.open(Method::PUT, &format!("{address}/resume"), &()).await?;
     }
     context.open(Method::PUT, &format!("{address}/sync"), &()).await?;

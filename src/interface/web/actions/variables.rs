@@ -27,7 +27,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         }
         return Ok(match save(&asking, &draft).await {
             Ok(()) => Outcome::Back(ADDRESS.to_owned()),
-            Err(error) => Outcome::Shown(crate::pages::variables::form::render(context, &draft, &error.message)),
+            Err(error) => Outcome::Shown(crate::pages::variables::form::render(context, &draft, &error.into_refusal()?.message)),
         });
     }
     let address = api_path(form.needed("namespace")?, form.needed("path")?);

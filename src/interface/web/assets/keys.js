@@ -18,7 +18,7 @@ button.addEventListener("click", showKeys);
 // Moves the focus between the links of table rows, problems and events.
 /** @param {number} step */
 function move(step) {
-  const rows = [...document.querySelectorAll("main tbody tr, main .lead > header, .timeline > li")].filter((row) => row.querySelector("a"));
+  const rows = [...document.querySelectorAll("main tbody tr, main .lead > header, .timeline > li")].filter((row) => row.querySelector("a")?.checkVisibility());
   const now = rows.findIndex((row) => row.contains(document.activeElement));
   const next = rows[now < 0 ? (step > 0 ? 0 : rows.length - 1) : now + step];
   if (!next) return;

@@ -45,7 +45,7 @@ function isSelected(part) {
 function isInUse(part) {
   const hasFocus = part.contains(document.activeElement) && document.activeElement.matches("input, select, textarea");
   const isRead = [part, ...part.querySelectorAll(".output")].some((output) => scrolledUp.has(output));
-  return hasFocus || isRead || isSelected(part) || !!part.querySelector(".action[open]");
+  return hasFocus || isRead || isSelected(part) || !!part.querySelector(".action[open], [aria-busy]");
 }
 
 /** @param {string} time */
@@ -102,7 +102,7 @@ function morph(old, fresh, isKept = () => false) {
   if (fresh.hasAttribute("data-version") && fresh.getAttribute("data-version") === old.getAttribute("data-version")) return;
   for (const { name, value } of [...fresh.attributes]) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   for (const { name } of [...old.attributes]) {
-    const isUsers = name === "open" || name === "title" || name === "inert";
+    const isUsers = name === "open" || name === "title";
     if (!fresh.hasAttribute(name) && !isUsers) old.removeAttribute(name);
   }
   if (isOurs(/** @type {HTMLElement} */ (old))) return;

@@ -1,7 +1,5 @@
 //! The progress of a volume's backup, restore or move, and the outcome of its last restore and move.
 
-use std::time::Duration;
-
 use maud::{Html, html};
 
 use super::backups::short_id;
@@ -14,19 +12,16 @@ use pannier_util::clock::Timestamp;
 use pannier_wire::types::backup::{BackupResult, BackupRun, BackupStatus};
 use pannier_wire::types::volume_move::{MovePhase, MovedServices, VolumeMove};
 
-/// The servers keep a move for the same time.
-const RESTORE_SHOWN: Duration = Duration::from_secs(24 * 3600);
-
 pub async fn render(context: &PageContext, id: VolumeId, backups: Option<&BackupStatus>) -> Html {
     let has_moves = context.unfiltered.moves_of_volume(id).next().is_some();
     let path = format!("/v1/volume/host/{id}/moves?namespace=*&stale=true");
     let moves: Vec<VolumeMove> = if has_moves { context.get_soon(&path).await.unwrap_or_default() } else { Vec::new() };
     // The move that was undone tells of its way back, too.
     let undone = moves.get(1).filter(|row| matches!(row.services, Some(MovedServices::Returning | MovedServices::Returned)));
-    let is_recent_restore = |last: &&BackupResult| last.restore && Timestamp::now().since(Timestamp(last.start_time)) < RESTORE_SHOWN;
+    let is_restoring = backups.and_then(|status| status.run.as_ref()).is_some_and(|run| run.restore);
     html! {
         @if let Some(run) = backups.and_then(|status| status.run.as_ref()) { (running(run)) }
-        @else if let Some(last) = backups.and_then(|status| status.last_run.as_ref()).filter(is_recent_restore) { (restored(last)) }
+        @if let Some(last) = backups.and_then(|status| status.last_restore.as_ref()).filter(|_| !is_restoring) { (restored(last)) }
         @if let Some(row) = undone.or(moves.first()) { (moved(row)) }
     }
 }

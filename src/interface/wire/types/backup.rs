@@ -36,6 +36,9 @@ pub struct BackupStatus {
     pub awaits_restore: bool,
     pub run: Option<BackupRun>,
     pub last_run: Option<BackupResult>,
+    /// For a day after its start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_restore: Option<BackupResult>,
     /// Lists of several volumes have it for a week.
     pub left_copy: Option<LeftCopy>,
     pub pending_retention: Option<PendingRetention>,

@@ -132,6 +132,13 @@ async fn end(server: &Server, state: &State, mut row: Backups, outcome: BackupOu
         Some(run) if run.is_restore() => "restore",
         _ => "backup",
     };
+    if let Some(run) = row.run.as_ref().filter(|run| run.is_restore())
+        && server.raft().can_use_level(Backups::LAST_RESTORE_SINCE).await
+    {
+        let snapshot = outcome.snapshot.clone();
+        row.last_restore =
+            Some(pannier_model::volume_backup::EndedRun { started_at: run.started_at, is_restore: true, snapshot, error: error.clone() });
+    }
     row.record(outcome, Timestamp::now());
     write(server, state, row).await?;
     match error {

@@ -134,6 +134,8 @@ pub fn show(context: &PageContext, fields: &Fields<'_>, result: &Html) -> Html {
     };
     let content = html! {
         (components::title(&title, &html! {}, &links))
+        // Enter in a field presses the first button of its form, which must not be that of a plan.
+        button form="editor" formnovalidate hidden { "Plan" }
         (result)
         form id="editor" class="card editor" method="post" action="/ui/jobs/run" {
             (context.form_fields())
@@ -170,7 +172,7 @@ pub fn show(context: &PageContext, fields: &Fields<'_>, result: &Html) -> Html {
 
 /// `POST /ui/jobs/run` plans the job. With the button of a plan, it runs it.
 pub async fn submit(context: PageContext, body: String) -> Response {
-    carry_out(context, "run", &body, |context, form| async move { Ok(Box::pin(plan_or_run(&context, &form)).await) }).await
+    carry_out(context, "run", &body, |context, form| async move { Box::pin(plan_or_run(&context, &form)).await }).await
 }
 
 /// The button of a plan. It sends the editor, with the `index` and the text that were planned.
@@ -183,7 +185,7 @@ fn text_digest(form: &Form) -> String {
     hex::encode(&Sha256::digest(Value::from(texts.to_vec()).to_string())[..16])
 }
 
-async fn plan_or_run(context: &PageContext, form: &Form) -> Outcome {
+async fn plan_or_run(context: &PageContext, form: &Form) -> Result<Outcome, RequestError> {
     let is_compose = form.has("edit") || pannier_compose::is_compose_file(form.get("source"));
     let heading = if is_compose { "This file cannot be deployed" } else { "This job cannot be run" };
     let planned = form.get("planned").split_once(' ').filter(|(_, digest)| *digest == text_digest(form));
@@ -195,8 +197,8 @@ async fn plan_or_run(context: &PageContext, form: &Form) -> Outcome {
             let started =
                 if is_compose { Box::pin(projects::plan::deploy(context, form, index)).await } else { run(context, form, index).await };
             match started {
-                Ok(address) => return Outcome::Back(address),
-                Err(rejection) => Err(rejection),
+                Ok(address) => return Ok(Outcome::Back(address)),
+                Err(error) => Err(error.into_refusal()?),
             }
         }
     };
@@ -217,7 +219,7 @@ async fn plan_or_run(context: &PageContext, form: &Form) -> Outcome {
         is_edit: form.has("edit"),
         subject: serde_json::from_str(form.get("subject")).ok(),
     };
-    Outcome::Shown(show(context, &fields, &result))
+    Ok(Outcome::Shown(show(context, &fields, &result)))
 }
 
 pub fn lines(text: &str) -> String {
@@ -290,6 +292,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Html, RequestError> 
     ];
     let is_default = &*key.namespace == "default";
     let flag = if is_default { String::new() } else { format!("-namespace {} ", pannier_util::shell::quoted(&key.namespace)) };
+    let flag = if form.has("variables") { format!("{flag}-var-file variables.hcl ") } else { flag };
     let flag = if keeps_counts { format!("{flag}-preserve-counts ") } else { flag };
     Ok(html! {
         section class="card version plan" {

@@ -95,7 +95,8 @@ pub fn render(context: &PageContext, draft: &Draft, problem: &str) -> Html {
     let title = if is_new { "Add a variable" } else { &draft.path };
     let blank = Row::default();
     let rows = draft.rows.iter().chain(draft.rows.last().is_none_or(|last| !last.is_blank()).then_some(&blank));
-    let command = CommandLine::new(format!("pannier var put -check-index {}", draft.index)).optional("-namespace", "namespace");
+    let merge = if is_new { "" } else { " -merge" };
+    let command = CommandLine::new(format!("pannier var put{merge} -check-index {}", draft.index)).optional("-namespace", "namespace");
     let content = html! {
         (components::title(title, &html! {}, &html! {}))
         @if !problem.is_empty() {
