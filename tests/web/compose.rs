@@ -95,6 +95,7 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     browser.open(&address);
     picture(&mut browser, pictures().as_deref(), "volume");
     let restore = |browser: &mut Browser, name: &str, outcome: &str| {
+        browser.evaluate("document.querySelector('[name=backup]').selectedIndex = 1");
         send(browser, "form[action$=restore-volume]", &json!({"name": name}));
         browser.wait(outcome, &format!("document.querySelector('main').innerText.includes('{outcome}')"));
     };
@@ -103,13 +104,15 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     let has_condition = || agent.get("/v1/alerts").to_string().contains("restore-failed");
     std::fs::rename(&target, target.with_extension("away")).unwrap();
     restore(&mut browser, "shop_data", "The restore has failed");
-    std::fs::remove_dir_all(&target).ok();
     std::fs::rename(target.with_extension("away"), &target).unwrap();
     // A later backup does not hide the failure.
     inside("db", "echo saved > /data/row");
     agent.cli_ok(&["volume", "backup", "shop_data"]);
     inside("db", "echo later > /data/row");
     assert!(has_condition());
+    for command in [&["status"][..], &["volume", "status", "shop_data"]] {
+        assert!(agent.cli_ok(command).contains("The restore of volume shop_data has failed"), "{command:?}");
+    }
     browser.open(&address);
     restore(&mut browser, "shop_data", "The volume got the backup");
     assert!(!has_condition());

@@ -130,3 +130,17 @@ fn value(text: &str, interpolation: &Interpolation<'_>) -> Option<(String, usize
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn typed_variables_are_read_like_a_file_and_lose_no_part_silently() {
+        let ProjectVariables(values) = ProjectVariables::parse("export A=hi # note\nB='pa$word'\nC=${A}!").unwrap();
+        assert_eq!(values.values().collect::<Vec<_>>(), ["hi", "pa$word", "hi!"]);
+        for text in ["B=pa$word", "only_a_secret"] {
+            assert!(ProjectVariables::parse(text).is_err(), "{text}");
+        }
+    }
+}

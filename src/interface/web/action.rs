@@ -61,6 +61,11 @@ pub fn field(label: &str, input: &Html) -> Html {
     html! { label { (label) " " (input) } " " }
 }
 
+/// A choice that the user has to make. If an update removes the chosen option, nothing is chosen.
+pub fn choice_field(label: &str, name: &str, options: &Html) -> Html {
+    field(label, &html! { select name=(name) required { option value="" { "Choose" } (options) } })
+}
+
 /// Chooses among the namespaces for which `is_allowed` holds: at first `chosen`, or else `default`. It is hidden if there is no choice.
 pub fn namespace_field(context: &PageContext, chosen: &str, is_allowed: impl Fn(&str) -> bool) -> Html {
     let names: Vec<String> = context.state.objects::<Namespace>().into_keys().filter(|name| is_allowed(name)).collect();

@@ -54,10 +54,12 @@ pub use page_context::{ApiHandler, Site, Viewer};
 pub use routes::{DeniedByApi, LOGIN, LOGOUT, OIDC_CALLBACK, SessionRoute, is_own_page, is_page, page_paths, router};
 
 use crate::page_context::{PageContext, RequestError};
-use pannier_state::Store;
 
-/// How long a request for changes waits. Then the page is updated anyway, because a warning about a missing leader depends on the time.
+/// How long a request for changes waits. Then the page is updated anyway, because the states of jobs also depend on the time.
 const WAIT: Duration = Duration::from_secs(10);
+
+/// How often a request for changes looks whether the leader is lost.
+const CONTACT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Headers of all pages. They forbid frames, and scripts and styles within the page.
 const HEADERS: [(HeaderName, HeaderValue); 5] = [
@@ -170,10 +172,20 @@ fn asked(context: &PageContext, rendered: Result<Html, RequestError>) -> Respons
     }
 }
 
-/// Returns the state's index as soon as it differs from `known`, or after [`WAIT`].
-async fn next_index(store: &Store, known: u64) -> Response {
+/// Returns the state's index as soon as it differs from `known` or the leader is lost, or after [`WAIT`].
+async fn next_index(site: &Site, known: u64) -> Response {
+    let store = &site.store;
     let mut applied = store.watch_applied();
-    // The sender lives as long as the store.
-    let _ = tokio::time::timeout(WAIT, applied.wait_for(|_| store.load().index() != known)).await;
+    let lost_contact = async {
+        while !quorum::is_stale(site) {
+            tokio::time::sleep(CONTACT_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        // The sender lives as long as the store.
+        _ = applied.wait_for(|_| store.load().index() != known) => {}
+        () = lost_contact => {}
+        () = tokio::time::sleep(WAIT) => {}
+    }
     (HEADERS, store.load().index().to_string()).into_response()
 }

@@ -7,7 +7,7 @@ use pannier_model::NodeId;
 use pannier_wire::types::maintenance::NodeMaintenance;
 
 pub async fn report(context: &PageContext, node: NodeId) -> Result<NodeMaintenance, RequestError> {
-    context.get(&format!("/v1/node/{node}/maintenance")).await
+    context.get_soon(&format!("/v1/node/{node}/maintenance")).await
 }
 
 pub async fn begin(context: &PageContext, node: NodeId) -> Result<(), RequestError> {

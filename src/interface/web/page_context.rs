@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::failing_jobs::FailingJobs;
-use crate::quorum::LostContact;
+use crate::quorum::{KnownServers, LostContact};
 use crate::sent_forms::{FormDigest, SentForms};
 use pannier_api::renderer::Renderer;
 use pannier_api::{MISSING_CAPABILITY_HEADER, Remote, VisibleState};
@@ -44,12 +44,22 @@ pub struct Site {
     pub form_key: [u8; 32],
     pub(crate) renderer: Arc<Renderer>,
     pub(crate) failing_jobs: FailingJobs,
+    pub(crate) known_servers: KnownServers,
     pub(crate) sent_forms: Arc<SentForms>,
 }
 
 impl Site {
     pub fn new(store: Arc<Store>, api: ApiHandler, staleness: Staleness, form_key: [u8; 32], renderer: Arc<Renderer>) -> Arc<Self> {
-        Arc::new(Self { store, api, staleness, form_key, renderer, failing_jobs: FailingJobs::default(), sent_forms: Arc::default() })
+        Arc::new(Self {
+            store,
+            api,
+            staleness,
+            form_key,
+            renderer,
+            failing_jobs: FailingJobs::default(),
+            known_servers: KnownServers::default(),
+            sent_forms: Arc::default(),
+        })
     }
 }
 

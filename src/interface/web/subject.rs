@@ -12,7 +12,7 @@ use pannier_model::acl::{AclPolicy, AclRole};
 use pannier_model::alert::AlertChannel;
 use pannier_model::host_maintenance::HostMaintenance;
 use pannier_model::source::Source;
-use pannier_model::{JobKey, NodeStatus, Text};
+use pannier_model::{DeploymentGroup, JobKey, NodeStatus, Text};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -89,7 +89,7 @@ impl Subject {
             Self::Project(key) => json!(state.jobs_of_project(key).iter().map(|job| job.job_modify_index).max()?),
             Self::Deployment(id) => {
                 let deployment = state.deployment(id.parse().ok()?)?;
-                let awaits_promotion = deployment.groups.values().any(|group| group.awaits_promotion());
+                let awaits_promotion = deployment.groups.values().any(DeploymentGroup::awaits_promotion);
                 json!([deployment.status.name(), awaits_promotion, deployment.progress.map(|progress| progress.stage)])
             }
             Self::Node(id) => {

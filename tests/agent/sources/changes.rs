@@ -69,13 +69,14 @@ fn an_automatic_revert_is_not_fought() {
     let host = repository.serve_http();
     let group = "update {\nauto_revert = true\nmin_healthy_time = \"500ms\"\n}\n\
                  restart {\nattempts = 0\nmode = \"fail\"\n}\nreschedule {\nattempts = 0\nunlimited = false\n}";
-    repository.commit("Add web", &[("web.nomad.hcl", &job_with("web", "good", group, "sleep 600"))]);
+    let good = repository.commit("Add web", &[("web.nomad.hcl", &job_with("web", "good", group, "sleep 600"))]);
     put_source(&agent, "shop", json!({"URL": host.url, "CorrectDrift": true}));
     agent.wait("a stable version", || agent.get("/v1/job/web")["Stable"] == true);
     repository.commit("Break web", &[("web.nomad.hcl", &job_with("web", "bad", &group.replace("500ms", "1m"), "exit 3"))]);
     sync(&agent, "shop");
     agent.wait("the revert", || agent.get("/v1/job/web")["Submitter"]["Kind"] == "auto-revert");
     assert_eq!([states(&sync(&agent, "shop")), release(&agent, "web")], ["web reverted", "good"]);
+    assert_eq!(agent.get("/v1/source/shop")["Jobs"][0]["RunningCommit"], good);
 }
 
 #[test]
@@ -173,7 +174,7 @@ fn a_rollback_of_a_project_holds_for_its_added_and_removed_schedules() {
     };
     let stopped = || ["old", "new"].map(|name| agent.get(&format!("/v1/job/shop-run-{name}"))["Stop"] == true);
     let latest = || agent.get("/v1/project/shop")["LatestRelease"].clone();
-    commit("old");
+    let first = commit("old");
     put_source(&agent, "site", json!({"URL": host.url, "CorrectDrift": true, "Prune": true}));
     let second = commit("new");
     assert_eq!(states(&sync(&agent, "site")), "shop synced, shop-run-new synced");
@@ -187,7 +188,7 @@ fn a_rollback_of_a_project_holds_for_its_added_and_removed_schedules() {
     }
     let text = agent.cli_ok(&["source", "status", "site"]);
     let (before_diff, _) = text.split_once("shop is reverted").expect("the job's section");
-    assert!(before_diff.contains("back with release 3"), "{text}");
+    assert!(before_diff.contains("back with release 3") && before_diff.contains(&format!("{} for shop", &first[..8])), "{text}");
     assert_eq!((stopped(), &latest()["Number"]), ([false, true], &json!(3)));
     assert_eq!(states(&sync_with(&agent, "site", "?force=true")), "shop synced, shop-run-new synced");
     assert_eq!(stopped(), [true, false]);

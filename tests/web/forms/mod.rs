@@ -72,6 +72,7 @@ fn open_form(browser: &mut Browser, site: &Site, scene: Scene, action: &str) {
                     else if (field.localName !== 'select' || [...field.options].some((option) => option.value === value)) field.value = value;
                 }}
             }}
+            for (const choice of form.querySelectorAll('select[required]')) choice.selectedIndex = 1;
             form.dispatchEvent(new Event('input', {{bubbles: true}})); }}",
         site.input(action, &name)
     ));

@@ -1,7 +1,5 @@
 //! The restores and moves of volumes that have failed. Whoever has started them may not be watching any more.
 
-use std::collections::BTreeSet;
-
 use super::volumes::title_of;
 use super::{Conditions, condition};
 use pannier_model::Volume;
@@ -32,11 +30,11 @@ fn add_restores(found: &mut Conditions, state: &State, now: Timestamp) {
 
 /// Only the newest move of a volume counts, apart from the way back that undoes it.
 fn add_moves(found: &mut Conditions, state: &State) {
-    let mut seen = BTreeSet::new();
-    for row in state.objects::<VolumeMove>().rev().filter(|row| !state.is_way_back(row)) {
-        let newest = row.volumes.iter().filter(|moved| seen.insert(moved.id));
-        for volume in newest.filter_map(|moved| state.volume(moved.id)).filter(|volume| !volume.is_deleted()) {
-            if let Some(cause) = failure_of(row) {
+    for row in state.objects::<VolumeMove>() {
+        let Some(cause) = failure_of(row) else { continue };
+        let ways_back = usize::from(matches!(row.trial_status(), Some(TrialStatus::Returning { .. } | TrialStatus::Returned { .. })));
+        for volume in row.volumes.iter().filter_map(|moved| state.volume(moved.id)).filter(|volume| !volume.is_deleted()) {
+            if state.moves_of_volume(volume.id).take_while(|later| later.number > row.number).count() <= ways_back {
                 let title = format!("The move of volume {} has failed", title_of(volume));
                 found.add(about(volume, ConditionKind::MoveFailed, &title, cause, row.updated_at));
             }

@@ -5,6 +5,7 @@ mod conditions;
 mod decisions;
 mod formats;
 mod maintenance;
+mod moves;
 mod projects;
 mod recipients;
 mod replacements;

@@ -68,14 +68,18 @@ impl VisibleState {
     /// The commit of the earlier version or release that a rollback has restored.
     pub fn restored_commit(&self, key: &JobKey) -> Option<Text> {
         let job = self.job(key)?;
-        let target = job.release.as_ref()?.revert.as_ref()?.target;
-        if let Some(project) = job.project_key()
-            && let VersionName::Release(number) = self.state.content_name(key, job.version)
-        {
+        if let Some(project) = job.project_key() {
+            job.release.as_ref()?.revert.as_ref()?;
+            let VersionName::Release(number) = self.state.content_name(key, job.version) else { return None };
             return self.state.releases_of_project(&project).find(|release| release.number == number)?.commit.clone();
         }
         let versions = self.state.job_versions(key);
-        versions.iter().find(|earlier| earlier.version == target)?.submitter.as_ref()?.commit.clone()
+        let mut applied = versions.iter().filter_map(|version| Some((version, version.submitter.as_ref()?.commit.as_ref()?)));
+        let (newest, _) = applied.next()?;
+        if job.differs_only_in_counts(newest) {
+            return None;
+        }
+        applied.find(|(version, _)| job.differs_only_in_counts(version)).map(|(_, commit)| commit.clone())
     }
 
     /// A source is not synced while the last finished release of one of its projects has failed.

@@ -32,7 +32,8 @@ pub async fn list(call: Call) -> HandlerResult {
 pub async fn adopt(call: Call) -> HandlerResult {
     let AdoptRequest { name } = call.json_or_default()?;
     name.as_deref().map_or(Ok(()), check_name).map_err(ApiError::bad_request)?;
-    let (server, deadline) = (&call.api.server, Instant::now() + TIMEOUT);
+    let server = &call.api.server;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let (state, has_time) = (server.store().load(), Instant::now() < deadline);
         match state.adopt_copy(find(&call, &state)?, name.as_deref().map(Into::into), Timestamp::now()) {

@@ -204,6 +204,8 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         VolumeFailedOver,
         StandbyFailing,
         BackupFailed,
+        RestoreFailed,
+        MoveFailed,
         NodeCloned,
         DiskFilling,
         MemoryLow,

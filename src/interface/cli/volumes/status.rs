@@ -10,9 +10,11 @@ use crate::jobs::allocs::allocation_table;
 use crate::nomad;
 use crate::output::{note, show};
 use crate::progress::short;
+use crate::style::printable;
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{resolve, time};
 use pannier_client::VolumeQuery;
+use pannier_model::condition::ConditionKind;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::standby::{VolumeFailover, VolumeStandby, VolumeSwitch};
 use pannier_wire::types::volume::HostVolume;
@@ -123,9 +125,20 @@ impl StatusArgs {
         if let Some(backups) = client.backups(&volume.id).await.ok().filter(|found| found.policy.is_some() || found.awaits_restore) {
             text.push_str(&crate::backups::summary(&[backups], Reminder::Shown, session.style));
         }
+        if !self.short && !nomad::is_active() {
+            text.push_str(&failed_operations(session, &volume).await);
+        }
         show(self.json, &volume, || text)?;
         Ok(Exit::Ok)
     }
+}
+
+/// Empty if there are none, or if the conditions cannot be listed.
+async fn failed_operations(session: &Session, volume: &HostVolume) -> String {
+    let kinds = [ConditionKind::RestoreFailed, ConditionKind::MoveFailed].map(ConditionKind::name);
+    let conditions = session.client.conditions().await.unwrap_or_default();
+    let own = conditions.iter().filter(|condition| condition.volume_id == volume.id && kinds.contains(&condition.kind.as_str()));
+    own.map(|condition| section(session.style, &printable(&condition.title), &printable(&condition.cause))).collect()
 }
 
 /// Writes to the standard error, because scripts read the list of volumes. An older server has no list of copies.

@@ -29,7 +29,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         }
         "cancel-switch-volume" => (format!("volume/host/{id}/failover"), Value::Null),
         "restore-volume" => {
-            let backup = form.get("backup").to_owned();
+            let backup = form.needed("backup")?.to_owned();
             let abandon_node = Some(form.get("abandon_node") == "true");
             (
                 "volumes/restore".to_owned(),

@@ -142,7 +142,8 @@ fn channel_table(context: &PageContext, channels: &[AlertChannel]) -> Html {
         return components::empty("Nobody is told when something breaks.", &help);
     }
     let action = |name, label, effect: &str, verb: &str, channel: &str| {
-        let (effect, command) = (effect.to_owned(), format!("pannier alert {verb} {}", quoted(channel)).into());
+        let effect = effect.to_owned();
+        let command = format!("pannier alert {verb} {}", quoted(channel)).into();
         let subject = Subject::Channel(channel.into());
         Action { name, target: channel, label, effect, command, subject, hidden: &[("name", channel)], inputs: None, needs: FOR_OPERATORS }
             .render(context)

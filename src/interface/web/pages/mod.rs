@@ -229,7 +229,7 @@ pub fn all() -> Vec<Page> {
         Page::direct(
             "/ui/changes",
             ANY_VIEWER,
-            get(|State(site): State<Arc<Site>>, Query(known): Query<ShownIndex>| async move { next_index(&site.store, known.index).await }),
+            get(|State(site): State<Arc<Site>>, Query(known): Query<ShownIndex>| async move { next_index(&site, known.index).await }),
         ),
         Page::direct("/ui/assets/{*name}", Public, get(|Path(name): Path<String>| async move { assets::serve(&name) })),
         Page::new("/ui/{*other}", ANY_VIEWER, get(other_page)),

@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 
-use crate::action::{Action, field};
+use crate::action::{Action, choice_field, field};
 use crate::command_line::CommandLine;
 use crate::page_context::PageContext;
 use crate::pages::allocations::logs::time_parameter;
@@ -50,7 +50,7 @@ pub fn render(context: &PageContext, volume: &HostVolume) -> Html {
     let is_own = |id: pannier_model::NodeId| id.to_string() == volume.node_id;
     let is_down = volume.state != "ready" || context.state.nodes().any(|node| is_own(node.id) && node.status != NodeStatus::Ready);
     let others: Vec<_> = context.state.nodes().filter(|node| !is_own(node.id) && node.is_placeable()).collect();
-    let node = field("Node", &html! { select name="node" { @for node in &others { option value=(node.id) { (node.name) } } } });
+    let node = choice_field("Node", "node", &html! { @for node in &others { option value=(node.id) { (node.name) } } });
     let name = field(&format!("Type {} to confirm", volume.name), &html! { input name="name" required autocomplete="off"; });
     let has_copy = volume.standby.iter().flat_map(|standby| &standby.copies).next().is_some();
     // Without the leader's reports a copy has no age, so only a recorded obstacle counts here.
@@ -72,11 +72,11 @@ pub fn render(context: &PageContext, volume: &HostVolume) -> Html {
             (action("move-volume", "Move…", "Copies the data, and restarts the tasks on that node. Nothing is lost.", start("move").required("", "node", "NODE"), Some(node.clone())))
         }
         @if let Some(status) = restorable {
-            @let choice = html! { select name="backup" { @for backup in status.backups.iter().rev() { option value=(backup.id) { (super::backups::short_id(backup)) " of " (time_parameter(Timestamp(backup.time))) } } } };
+            @let choice = html! { @for backup in status.backups.iter().rev() { option value=(backup.id) { (super::backups::short_id(backup)) " of " (time_parameter(Timestamp(backup.time))) } } };
             @let inputs = html! {
                 @if let Some(warning) = volume.restore_warning() { p { (warning) } }
                 @if is_down { p { (CUT_OFF_WARNING) } input type="hidden" name="abandon_node" value="true"; }
-                (field("Backup", &choice)) @if is_down && !others.is_empty() { (node) } (name)
+                (choice_field("Backup", "backup", &choice)) @if is_down && !others.is_empty() { (node) } (name)
             };
             (action("restore-volume", "Restore…", "Replaces the data. The tasks restart without the changes since that backup.", start("restore").required("-backup", "backup", "ID").optional("-node", "node"), Some(inputs)))
         }

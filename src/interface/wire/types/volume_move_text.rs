@@ -15,7 +15,8 @@ impl VolumeMove {
 
     /// The present step, or the outcome.
     pub fn status(&self) -> String {
-        let (subject, source, target) = (self.subject(), &self.source_node_name, &self.target_node_name);
+        let subject = self.subject();
+        let Self { source_node_name: source, target_node_name: target, .. } = self;
         let error = &self.error;
         match self.services {
             None | Some(MovedServices::Working) => {}

@@ -159,7 +159,7 @@ fn render_line(line: &Line) -> Html {
         p {
             span {
                 span class={ "state " (line.severity.class()) } { (words) @if !details.is_empty() { ": " (details) } }
-                @if line.restarts as usize > line.count as usize { " " span class="tag" { (line.restarts) " restarts in all" } }
+                @if line.restarts as usize > line.count { " " span class="tag" { (line.restarts) " restarts in all" } }
                 @else if line.count > 1 { " " span class="tag" { (line.count) " times" } }
             }
             @if let Some(id) = line.allocation { (components::allocation(id)) }

@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 
-use crate::action::{Action, field};
+use crate::action::{Action, choice_field, field};
 use crate::command_line::CommandLine;
 use crate::components::job_arguments;
 use crate::page_context::PageContext;
@@ -81,24 +81,20 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Htm
 fn restart_choice(job: &Job) -> Option<Html> {
     let groups: Vec<&TaskGroup> = job.groups.iter().filter(|group| !job.runs_to_end(group)).collect();
     let choice = html! {
-        select name="group" required {
-            // Browsers refuse only the first option without a value.
-            option value="" { "Choose" }
-            @for group in &groups { option value=(group.name) { (group.name) } }
-            option value="" { "All groups" }
-        }
+        @for group in &groups { option value=(group.name) { (group.name) } }
+        // Browsers refuse only the first option without a value.
+        option value="" { "All groups" }
     };
-    (groups.len() > 1).then(|| field("Group", &choice))
+    (groups.len() > 1).then(|| choice_field("Group", "group", &choice))
 }
 
 /// One form for all groups. Empty if there is none.
 fn scale(context: &PageContext, job: &Job, groups: &[&TaskGroup]) -> Html {
     let Some(first) = groups.first() else { return html! {} };
     let is_single = groups.len() == 1;
-    let choice =
-        html! { select name="group" { @for group in groups { option value=(group.name) { (group.name) ", now " (group.count) } } } };
+    let choice = html! { @for group in groups { option value=(group.name) { (group.name) ", now " (group.count) } } };
     let inputs = html! {
-        @if is_single { input type="hidden" name="group" value=(first.name); } @else { (field("Group", &choice)) }
+        @if is_single { input type="hidden" name="group" value=(first.name); } @else { (choice_field("Group", "group", &choice)) }
         (field("Instances", &html! { input type="number" name="count" min="0" value=[is_single.then_some(first.count)] required; }))
     };
     let is_deployed = context.state.latest_deployment(&job.key).is_some_and(|deployment| deployment.status.is_active());

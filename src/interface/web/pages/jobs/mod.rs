@@ -10,6 +10,7 @@ pub(crate) mod facts;
 pub(crate) mod fleet;
 pub(crate) mod instances;
 pub(crate) mod job;
+mod job_text;
 mod records;
 pub(crate) mod run;
 pub(crate) mod step_graph;

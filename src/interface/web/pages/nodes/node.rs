@@ -41,7 +41,8 @@ pub async fn render(context: &PageContext, id: &str) -> Option<Html> {
         (components::tabs(&tabs, tab))
         (notice(node, remaining))
         (blockage)
-        (verdict.unwrap_or_default())
+        // It depends on the other servers, so it can change without the state.
+        @if let Some(verdict) = verdict { div data-live { (verdict) } }
         (content)
     };
     Some(layout::page(context, &node.name, nodes::ADDRESS, &content))
@@ -106,7 +107,13 @@ async fn verdict(context: &PageContext, node: &Node) -> Option<Html> {
     if (!is_planned && node.is_in_service()) || nodes::is_silent(node) || !may_ask {
         return None;
     }
-    let report = node_maintenance::report(context, node.id).await.ok()?;
+    let Ok(report) = node_maintenance::report(context, node.id).await else {
+        return Some(card(
+            Severity::Attention,
+            "Do not switch the machine off yet",
+            "Not all servers have answered whether they can do without it.",
+        ));
+    };
     if let Some(cause) = report.failure() {
         return Some(card(Severity::Bad, "The maintenance has failed", cause));
     }
