@@ -129,6 +129,39 @@ fn files_stay_small() {
     assert!(large.is_empty(), "over 1,000 lines is a defect:\n{}", large.join("\n"));
 }
 
+/// `block_on` panics in async code. Clippy cannot forbid that of a runtime, because each async test calls it.
+#[test]
+fn only_plain_threads_wait_for_a_future() {
+    let of_main_thread = [
+        "agent/doctor.rs",
+        "agent/images/bundle.rs",
+        "agent/lib.rs",
+        "agent/network/network_services/name_server.rs",
+        "interface/cli/completion.rs",
+        "interface/cli/doctor/cluster.rs",
+        "interface/cli/lib.rs",
+        "os/network/proxy/process.rs",
+        "worker/ingress/process.rs",
+        "worker/node/machine/host/keeper_process/inside.rs",
+        "worker/node/protection/guest_guard.rs",
+    ];
+    let of_other_threads = [
+        "os/files/room/stores.rs",
+        "remote/backup/store/s3.rs",
+        "worker/ingress/proxy/workers.rs",
+        "worker/node/network/connect.rs",
+        "worker/node/tasks/checks/probe.rs",
+    ];
+    let is_test = |name: &str| name.contains("tests") || name.starts_with("simulation/") || name == "cluster/raft/log_store/model.rs";
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let files = rust_files(&source);
+    let waiting = files.iter().filter(|file| fs::read_to_string(file).expect("src is readable").contains(".block_on("));
+    let names = waiting.filter_map(|file| file.strip_prefix(&source).ok()?.to_str());
+    let found: BTreeSet<&str> = names.filter(|name| !is_test(name)).collect();
+    let known = BTreeSet::from_iter(of_main_thread.into_iter().chain(of_other_threads));
+    assert_eq!(found, known, "make sure that no async code can reach a new `block_on`, then add its file here");
+}
+
 /// `cargo install --git URL` refuses a repository in which several packages have programs.
 #[test]
 fn pannier_is_the_only_program() {

@@ -106,7 +106,7 @@ fn a_site_starts_in_order_and_keeps_its_secrets_while_a_release_waits() {
     let socket = UnixStream::connect(agent.data_dir().join("api.sock")).expect("the agent listens");
     let response = exchange(socket, "localhost", "", "PUT", "/v1/project/shop/releases?wait=5m", &request.to_string()).expect("a response");
     assert_eq!(response.status, 202, "{}", response.text);
-    assert!(response.text.contains("pannier job fleet shop-global"), "{}", response.text);
+    assert!(response.text.contains("pannier site list"), "{}", response.text);
     let counter = agent.allocations("shop-global").into_iter().find(|row| row["TaskGroup"] == "counter").expect("a container");
     agent.cli_ok(&["alloc", "restart", counter["ID"].as_str().expect("an id")]);
     agent.wait("a start with the old secret", || starts() == 2);
@@ -218,8 +218,8 @@ fn what_waits_for_a_window_names_the_command_that_ends_the_wait() {
 
     up("second");
     let deployment = agent.get("/v1/job/shop-global/deployment")["ID"].as_str().expect("an id").to_owned();
-    agent.wait("the command", || status_has(&format!("pannier deployment skip-windows {}", &deployment[..8])));
-    agent.cli_ok(&["deployment", "skip-windows", "-detach", &deployment]);
+    agent.wait("the command", || status_has(&format!("pannier deployment skip-windows -site north {}", &deployment[..8])));
+    agent.cli_ok(&["deployment", "skip-windows", "-detach", "-site", "north", &deployment]);
     agent.wait("the new version", || has_printed("second uses p2"));
 
     agent.cli_ok(&["node", "hold", "-for", "1h", "-reason", "sale", &node]);

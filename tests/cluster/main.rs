@@ -26,6 +26,7 @@ mod logs;
 mod membership;
 mod migration;
 mod network;
+mod node_exec;
 mod offline;
 mod patroni;
 mod processes;

@@ -188,3 +188,99 @@ fn a_node_keeps_its_site_through_a_recovery_and_a_restore() {
     assert_eq!(cluster.get(&format!("/v1/node/{node}/site"))["Site"], "south");
     assert_eq!(cluster.get(&format!("/v1/node/{node}"))["Meta"]["site"], "south");
 }
+
+#[test]
+fn nodes_return_to_a_recovered_server_as_the_backup_knows_them() {
+    let Some(mut cluster) = Cluster::new("returning", &["s1", "c1", "c2", "c3"]) else { return };
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1", "c2"]);
+    let [expired, revoked] = ["c1", "c2"].map(|name| cluster.node_id(name));
+    cluster.kill("c2");
+    cluster.cli("s1", &["server", "force-leave", &revoked]);
+    let kept = tempfile::tempdir().unwrap();
+    let password = kept.path().join("password");
+    fs::write(&password, "battery-staple").unwrap();
+    let source = ["-password-file", password.to_str().unwrap(), kept.path().to_str().unwrap()];
+    cluster.cli("s1", &[&["operator", "backup", "enable"], &source[..]].concat());
+    cluster.cli("s1", &["operator", "backup", "run"]);
+    cluster.join_clients(&["c3"]);
+    let late = cluster.node_id("c3");
+    let data_dir = cluster.agent("s1").data_dir();
+    let lose_server = |cluster: &mut Cluster, flags: &[&str]| {
+        cluster.kill("s1");
+        pannier_files::removal::remove_tree(&data_dir).unwrap();
+        let said = cluster.cli("s1", &recover(&data_dir, &[flags, &source[..]].concat()));
+        cluster.start("s1");
+        said
+    };
+    let expire = |cluster: &mut Cluster, name: &str, node: &str| {
+        cluster.kill(name);
+        crate::trust::expire(&cluster.agent(name).data_dir().join("client/tls"), node.parse().unwrap());
+    };
+    let has_returned = |cluster: &Cluster, node: &str| {
+        let nodes = cluster.get("/v1/nodes");
+        nodes.as_array().unwrap().iter().any(|row| row["ID"] == node && row["Status"] == "ready" && row["Awaited"] != true)
+    };
+
+    expire(&mut cluster, "c1", &expired);
+    assert!(lose_server(&mut cluster, &[]).contains("return by themselves"));
+    cluster.start("c1");
+    cluster.wait("both nodes", |cluster| has_returned(cluster, &expired) && has_returned(cluster, &late));
+    assert!(cluster.refused_with("c2", &["-client"]).contains("revoked"));
+    cluster.cli("s1", &["node", "purge", &revoked]);
+
+    // The nodes have seen the indexes of the first recovery.
+    (0..20).for_each(|number| cluster.run_job(&format!("lost-{number}"), 0));
+    cluster.run_job("lost", 1);
+    cluster.wait("a job of the first recovery", |cluster| cluster.running("lost").len() == 1);
+    lose_server(&mut cluster, &[]);
+    cluster.wait("both nodes again", |cluster| has_returned(cluster, &expired) && has_returned(cluster, &late));
+    cluster.cli("s1", &["node", "purge", &revoked]);
+    cluster.run_job("web", 2);
+    cluster.wait("a job of the second recovery", |cluster| cluster.running("web").len() == 2);
+
+    let authority = || fs::read(data_dir.join("server/tls/ca.pem")).unwrap();
+    let kept_authority = authority();
+    assert!(lose_server(&mut cluster, &["-new-authority"]).contains("token join create"));
+    cluster.wait("the advice", |cluster| cluster.get("/v1/alerts").to_string().contains("Join it with a new token"));
+    assert_ne!(authority(), kept_authority);
+}
+
+#[test]
+fn a_node_remembers_the_address_at_which_it_has_reached_its_server() {
+    let Some(mut cluster) = Cluster::new("reached", &["s1", "c1"]) else { return };
+    cluster.launch("s1", &["-server", "-bootstrap", "-advertise", "10.77.0.250"]);
+    cluster.get("/v1/status/leader");
+    cluster.join_clients(&["c1"]);
+    let file = cluster.agent("c1").data_dir().join("client/servers");
+    cluster.wait("the list of servers", |_| fs::read_to_string(&file).is_ok_and(|servers| servers.starts_with("10.77.0.250")));
+    assert!(fs::read_to_string(&file).unwrap().contains(&format!("{}:4647", cluster.agent("s1").ip)));
+}
+
+#[test]
+fn a_volume_of_a_node_that_a_recovery_awaits_can_be_given_up() {
+    let Some(mut cluster) = Cluster::new("given-up", &["s1", "c1"]) else { return };
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1"]);
+    let kept = tempfile::tempdir().unwrap();
+    let [job, state, key] = ["job.hcl", "state", "key"].map(|name| kept.path().join(name).to_str().unwrap().to_owned());
+    fs::write(&job, pannier_kit::ledger::STORE).unwrap();
+    cluster.cli("s1", &["job", "run", "-detach", &job]);
+    let runs = |cluster: &Cluster| cluster.get("/v1/allocations")[0]["ClientStatus"] == "running";
+    cluster.wait("the job", |cluster| runs(cluster));
+    let node = cluster.node_id("c1");
+    let data_dir = cluster.agent("s1").data_dir();
+    cluster.cli("s1", &["operator", "snapshot", "save", &state]);
+    fs::copy(data_dir.join("server/tls/seal.key"), &key).unwrap();
+    cluster.kill("s1");
+    cluster.cut_power("c1");
+    cluster.cli("s1", &recover(&data_dir, &["-yes", "-seal-key", &key, &state]));
+    cluster.start("s1");
+
+    let volume = cluster.get("/v1/volumes")[0]["ID"].as_str().unwrap().to_owned();
+    assert!(cluster.cli_refused("s1", &["volume", "delete", "-yes", &volume]).contains("use -force"));
+    assert!(cluster.cli_refused("s1", &["node", "purge", &node]).contains("delete them first"));
+    cluster.cli("s1", &["volume", "status", "-node", &node[..8]]);
+    cluster.cli("s1", &["volume", "delete", "-yes", "-force", "-purge", &volume]);
+    cluster.cli("s1", &["node", "purge", &node]);
+}

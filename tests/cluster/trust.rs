@@ -38,7 +38,7 @@ fn a_node_whose_certificate_expired_comes_back_by_itself_as_who_it_was() {
 }
 
 /// Replaces the certificate by one for the same key that expired a minute ago.
-fn expire(directory: &std::path::Path, node: NodeId) {
+pub fn expire(directory: &std::path::Path, node: NodeId) {
     let credentials = Credentials::load(directory).expect("credentials are read").expect("there are some");
     let long_ago = Timestamp::now() - VALIDITY - std::time::Duration::from_secs(60);
     let key = NewKey::of(&credentials).expect("its key");

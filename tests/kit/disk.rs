@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nix::mount::{MntFlags, umount2};
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 
 use crate::must;
 
@@ -64,10 +65,19 @@ impl SmallDisk {
     /// Fills the disk until this much is free. Returns the file to remove to free the space.
     pub fn leave_mib(&self, mib: u64) -> PathBuf {
         let filler = self.0.0.join("filler");
-        let free = pannier_files::space::usage(&self.0.0).expect("the disk is mounted").available_bytes;
-        let length = free.checked_sub(mib << 20).expect("more than that is free");
+        let usage = pannier_files::space::usage(&self.0.0).expect("the disk is mounted");
+        let length = usage.available_bytes.checked_sub(mib << 20).expect("more than that is free");
+        // A tmpfs allocates page by page, and an agent would act on each smaller shortage on the way. So it is larger meanwhile.
+        self.resize_tmpfs(usage.total_bytes + length);
         must(Command::new("fallocate").args(["-l", &length.to_string()]).arg(&filler));
+        self.resize_tmpfs(usage.total_bytes);
         filler
+    }
+
+    fn resize_tmpfs(&self, bytes: u64) {
+        if statfs(&self.0.0).expect("the disk is mounted").filesystem_type() == TMPFS_MAGIC {
+            must(Command::new("mount").args(["-o", &format!("remount,size={bytes}")]).arg(&self.0.0));
+        }
     }
 
     /// A Btrfs file system of 1 GiB in the file `image`. It counts deleted files as free only after its next commit.

@@ -1,4 +1,4 @@
-//! Runs a command inside a task, and relays between the API's messages and the command's streams.
+//! Runs a command inside a task or on the machine, and relays between the API's messages and the command's streams.
 
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use super::volume_import;
 use pannier_api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeError};
 use pannier_node::NodeHandle;
 use pannier_runtime::exec::{self, ExecControl, ExecError, ExecSession, Stream, WindowSize};
-use pannier_runtime::kept_root;
+use pannier_runtime::{host_command, kept_root};
 use pannier_util::builtin::{Adjusted, Builtin};
 
 /// Number of bytes that are read at once.
@@ -48,10 +48,7 @@ pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) ->
                 None => relay(inputs),
             })
         }
-        Err(pannier_node::NodeError::Exec(ExecError::Command { message, exit_code })) => {
-            let outputs = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
-            Ok(stream::iter(outputs.map(Ok)).boxed())
-        }
+        Err(pannier_node::NodeError::Exec(ExecError::Command { message, exit_code })) => Ok(failed_start(&message, exit_code)),
         Err(error) => match (&error, copied, node.alloc_dir(alloc)) {
             (pannier_node::NodeError::TaskNotRunning(task), Some(source), Some(alloc_dir)) => {
                 Ok(send_kept_files(alloc_dir, task.clone(), source, inputs))
@@ -59,6 +56,32 @@ pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) ->
             _ => Err(error_of(error)),
         },
     }
+}
+
+/// Only the machine's own configuration can allow this, so that a cluster's operator is not root there by default.
+pub fn run_on_node(
+    node: &NodeHandle,
+    command: Option<Vec<String>>,
+    has_terminal: bool,
+    inputs: ExecInputs,
+) -> Result<ExecOutputs, NodeError> {
+    if !node.allows_node_exec() {
+        return Err(NodeError::Invalid(format!(
+            "the node {} does not allow commands. To allow them, run `pannier install -allow-node-exec` on it, or set \
+             `allow_node_exec = true` in the `client` block of its configuration",
+            node.node().name
+        )));
+    }
+    match host_command::start(command, has_terminal.then(WindowSize::default)) {
+        Ok(session) => Ok(stream::unfold(Some(Relay::new(session, inputs)), next).boxed()),
+        Err(ExecError::Command { message, exit_code }) => Ok(failed_start(&message, exit_code)),
+        Err(error) => Err(NodeError::Internal(error.to_string())),
+    }
+}
+
+fn failed_start(message: &str, exit_code: i32) -> ExecOutputs {
+    let outputs = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
+    stream::iter(outputs.map(Ok)).boxed()
 }
 
 /// The path that the command copies out of a container. The agent cannot apply the permissions of another user than root.
@@ -69,6 +92,7 @@ fn copied_as_root(command: &[String]) -> Option<String> {
 }
 
 /// Answers [`Builtin::Get`] for a container that has ended.
+#[expect(clippy::disallowed_methods, reason = "it runs in `spawn_blocking`")]
 fn send_kept_files(alloc_dir: PathBuf, task: String, source: String, inputs: ExecInputs) -> ExecOutputs {
     let (sender, outputs) = mpsc::channel(4);
     tokio::task::spawn_blocking(move || {
@@ -91,6 +115,7 @@ fn send_kept_files(alloc_dir: PathBuf, task: String, source: String, inputs: Exe
 struct Stdout(mpsc::Sender<ExecOutput>);
 
 impl Write for Stdout {
+    #[expect(clippy::disallowed_methods, reason = "it runs in `spawn_blocking`")]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = &bytes[..bytes.len().min(PIECE)];
         self.0.blocking_send(ExecOutput::Stdout(Bytes::copy_from_slice(piece))).map_err(|_| io::ErrorKind::BrokenPipe)?;

@@ -136,6 +136,15 @@ impl NodeApi for LocalNode {
         node_exec::run(&self.0, request, inputs).boxed()
     }
 
+    fn exec_on_node(
+        &self,
+        command: Option<Vec<String>>,
+        has_terminal: bool,
+        inputs: ExecInputs,
+    ) -> Result<ExecOutputs, handles::NodeError> {
+        node_exec::run_on_node(&self.0, command, has_terminal, inputs)
+    }
+
     fn alloc_stats(&self, alloc: AllocId, task: Option<String>) -> PendingResult<'_, AllocResourceUsage> {
         async move {
             let Window { before, now: mut stats } = self.2.allocation(alloc).await.map_err(error_of)?;

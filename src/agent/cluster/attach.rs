@@ -72,20 +72,29 @@ pub async fn keep_attached(link: Arc<RemoteLink>, front: Arc<Front>, node_of_ser
 }
 
 /// Keeps the list of servers current, in memory and for the next start. The configured addresses stay in the list: a host name may resolve
-/// to other servers later.
+/// to other servers later. So does the address that has answered, because a server behind NAT may advertise another one.
 pub async fn keep_servers(link: Arc<RemoteLink>, configured: Vec<String>, remember: impl Fn(&[String]) + Send + 'static) {
     let mut known = Vec::new();
+    let mut remembered = Vec::new();
     loop {
-        let asked: Result<Vec<String>, RpcError> = link.channel().call(SERVERS, (), CALL_TIMEOUT).await;
+        let channel = link.channel();
+        let asked: Result<Vec<String>, RpcError> = channel.call(SERVERS, (), CALL_TIMEOUT).await;
         if let Ok(servers) = asked
             && !servers.is_empty()
-            && servers != known
         {
-            remember(&servers);
-            let others = configured.iter().filter(|address| !servers.contains(address));
-            link.set_servers(servers.iter().chain(others).cloned().collect());
+            let mut addresses = servers.clone();
+            if !addresses.iter().any(|address| address == channel.address()) {
+                addresses.push(channel.address().to_owned());
+            }
+            if addresses != remembered {
+                remember(&addresses);
+                let others = configured.iter().filter(|address| !addresses.contains(address));
+                link.set_servers(addresses.iter().chain(others).cloned().collect());
+                remembered = addresses;
+            }
             known = servers;
         }
+        drop(channel);
         tokio::time::sleep(with_jitter(REFRESH)).await;
         if link.is_metered() {
             await_change(&link, AWAIT_SERVERS, known.clone()).await;

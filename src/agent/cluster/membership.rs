@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use super::addresses::Addresses;
 use super::clone_check::CloneCheck;
-use super::messages::{ANNOUNCE, Admission, Announcement, CHECK_BOOT, JOIN, JoinRequest, PeerStatus, REPORT_CLONE, RenewRequest};
+use super::messages::{
+    ADD_MEMBER, ANNOUNCE, Admission, Announcement, CHECK_BOOT, JOIN, JoinRequest, PeerStatus, REPORT_CLONE, RenewRequest,
+};
 use super::trust;
 use pannier_auth::Secret;
 use pannier_model::NodeStatus;
 use pannier_model::boot::BootClaim;
-use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
+use pannier_model::security::{Authority, ClusterSecurity, Digest, Identity, Joined, SecurityChange};
 use pannier_raft::{MembershipError, Raft, ServerMember};
 use pannier_rpc::{Caller, Channel, LinkError, RpcError};
 use pannier_server::{Server, ServerError};
@@ -19,6 +21,7 @@ use pannier_state::Rejection;
 use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsError, VALIDITY, is_issued_by, public_key_digest_of_request};
 use pannier_util::clock::Timestamp;
+use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
 
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,11 +95,26 @@ impl Membership {
     }
 
     /// Issues a new certificate for a member. Any server can do this.
-    pub fn renew(&self, caller: Caller, request: &RenewRequest) -> Result<Admission, RpcError> {
+    pub async fn renew(&self, caller: Caller, request: &RenewRequest) -> Result<Admission, RpcError> {
         let identity = caller.identity.ok_or_else(|| RpcError::Forbidden("only members renew".to_owned()))?;
         let mut addresses = request.addresses.clone();
         addresses.push(caller.address.ip().to_canonical());
-        self.admission(identity, &request.request, &addresses)
+        let admission = self.admission(identity, &request.request, &addresses)?;
+        if !identity.is_server() && !self.security().members.contains_key(&identity) {
+            let key = public_key_digest_of_request(&request.request).map_err(bad_request)?;
+            // The next renewal tries again.
+            self.add_member(identity, key, false).await.or_log();
+        }
+        Ok(admission)
+    }
+
+    /// Records the key of a node that a recovered state lacks. Only with that entry can it return after its certificate has expired.
+    pub async fn add_member(&self, identity: Identity, key: Digest, is_forwarded: bool) -> Result<(), RpcError> {
+        if !self.server.raft().is_leader() {
+            return self.leader(is_forwarded)?.call(ADD_MEMBER, (identity, key), FORWARD_TIMEOUT).await;
+        }
+        let change = SecurityChange::AddMember(identity, Joined { key, at: Timestamp::now() });
+        self.server.change_security(change).await.map(drop).map_err(|error| RpcError::Failed(error.to_string()))
     }
 
     /// Issues a new certificate for this server. If the other servers may no longer trust its certificate `refused`, another authority

@@ -8,6 +8,8 @@ use pannier_model::security::Identity;
 
 pub const JOIN: &str = "/v1/cluster/join";
 pub const RENEW: &str = "/v1/cluster/renew";
+/// Tells the leader the key of a node that has renewed its certificate, and is not among the members.
+pub const ADD_MEMBER: &str = "/v1/cluster/add-member";
 pub const SERVERS: &str = "/v1/cluster/servers";
 /// Returns all trusted certificates; the issuing authority is first.
 pub const AUTHORITIES: &str = "/v1/cluster/authorities";

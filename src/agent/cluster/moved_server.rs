@@ -32,11 +32,17 @@ const INTERVAL: Duration = Duration::from_secs(3);
 /// The pause after each datagram that is received. It limits the connections that a forged sender can cause.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs on a server that has started with another address, until it has heard all nodes. Never returns.
+/// Runs on a server that has started with another address or with a recovered state, until it has heard all nodes. Never returns.
 pub async fn notify_nodes(server: Arc<Server>, own: SocketAddr) {
     let mut leads = server.raft().watch_leader();
     while leads.wait_for(|leads| *leads).await.map(drop).is_ok() {
         let state = server.store().load();
+        // The rehearsal of a recovery has the authority of the cluster in service, and must not take its nodes.
+        if state.are_backups_paused() {
+            drop(state);
+            sleep(INTERVAL).await;
+            continue;
+        }
         let missing = state.nodes().filter(|node| !server.has_heard(node.id));
         let addresses: Vec<SocketAddr> = missing.filter_map(|node| node.http_address.parse().ok()).collect();
         if addresses.is_empty() {

@@ -1,5 +1,6 @@
 //! The work of `operator recover` on the data directory of a stopped agent, and what remains for its next start.
 
+use std::borrow::Cow;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -10,21 +11,25 @@ use futures_util::future::join_all;
 
 use super::messages::{PEER_STATUS, PeerStatus, SERVERS};
 use super::start::{SERVERS_FILE, remembered};
-use super::trust::TrustDirectory;
+use super::trust::{self, TrustDirectory};
 use crate::AgentError;
 use crate::storage::data_dir::{failed_in, make_private, set_aside};
 use crate::storage::data_disk::DataDisk;
 use pannier_cli::stopped_agent::StateBackup;
-use pannier_model::security::Identity;
+use pannier_model::security::{Identity, SavedMembers};
 use pannier_raft::{OpenedLog, Raft, RaftConfig, RaftError, ServerMember};
 use pannier_rpc::{Channel, RpcError};
 use pannier_server::Server;
-use pannier_server::recovery::{await_nodes, opens_variables, skip_lost_indexes};
+use pannier_server::recovery::{advance_by_age, await_nodes, opens_variables, skip_lost_indexes};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsContext, write_private};
+use pannier_util::clock::Timestamp;
 
 /// While this file is in the data directory, a start creates a cluster with the state in it.
 pub const FETCHED_STATE: &str = "server/recovered-state";
+
+/// The cluster that is created from [`FETCHED_STATE`] takes over the members in this file.
+const FETCHED_MEMBERS: &str = "server/recovered-members";
 
 /// The server has become the only one, and waits for the nodes in this file.
 const SURVIVED: &str = "server/survived";
@@ -117,6 +122,14 @@ pub async fn prepare(data_dir: &Path, backup: &StateBackup) -> Result<Option<Pat
             "the key does not open this state: take `server/tls/seal.key` of the cluster that saved it".to_owned(),
         ));
     }
+    let state = match &backup.members {
+        Some(members) => {
+            trust::issuing_authority(&decode_members(&members.encoded)?, &key)?;
+            let age = Timestamp::now().since(members.saved_at);
+            Cow::Owned(advance_by_age(&backup.state, age).map_err(|error| AgentError::System(error.to_string()))?)
+        }
+        None => Cow::Borrowed(&backup.state),
+    };
     if directory.join("raft").exists() {
         match OpenedLog::open(&directory).await {
             Ok(log) => log.close().await,
@@ -129,9 +142,26 @@ pub async fn prepare(data_dir: &Path, backup: &StateBackup) -> Result<Option<Pat
     let aside = set_aside(data_dir, &["server", "client/tls"]).map_err(failed)?;
     make_private(&directory).map_err(failed)?;
     TrustDirectory::new(data_dir, "server").save_earlier_seal_key(&key)?;
-    write_private(&data_dir.join(FETCHED_STATE), &backup.state)?;
+    if let Some(members) = &backup.members {
+        write_private(&data_dir.join(FETCHED_MEMBERS), &members.encoded)?;
+    }
+    write_private(&data_dir.join(FETCHED_STATE), &state)?;
     File::open(data_dir).and_then(|opened| opened.sync_all()).map_err(failed)?;
     Ok(aside)
+}
+
+/// The members that a cluster takes over when it is created in this data directory.
+pub fn fetched_members(data_dir: &Path) -> Result<Option<SavedMembers>, AgentError> {
+    let path = data_dir.join(FETCHED_MEMBERS);
+    if !path.exists() || !data_dir.join(FETCHED_STATE).exists() {
+        return Ok(None);
+    }
+    decode_members(&fs::read(path).map_err(failed_in(data_dir))?).map(Some)
+}
+
+fn decode_members(encoded: &[u8]) -> Result<SavedMembers, AgentError> {
+    pannier_server::recovery::decode_members(encoded)
+        .map_err(|error| AgentError::System(format!("the backup's members cannot be read: {error}. -new-authority does without them")))
 }
 
 /// Runs before the node starts and the server answers. A node that saw the empty state would stop its tasks.
@@ -142,6 +172,9 @@ pub async fn finish(server: &Arc<Server>, data_dir: &Path) -> Result<(), AgentEr
         return Ok(());
     }
     server.restore_state(fs::read(&path).map_err(failed)?).await.map_err(|error| AgentError::System(error.to_string()))?;
+    if data_dir.join(FETCHED_MEMBERS).exists() {
+        fs::remove_file(data_dir.join(FETCHED_MEMBERS)).map_err(failed)?;
+    }
     // After a power cut, the file must not come back and undo later changes.
     fs::remove_file(&path).and_then(|()| File::open(data_dir.join("server"))?.sync_all()).map_err(failed)
 }

@@ -10,7 +10,8 @@ use hyper::{Method, Request, Response};
 
 use super::membership::Membership;
 use super::messages::{
-    ANNOUNCE, AUTHORITIES, AWAIT_AUTHORITIES, AWAIT_SERVERS, BOOT, CHECK_BOOT, JOIN, PEER_STATUS, REACHED, RENEW, REPORT_CLONE, SERVERS,
+    ADD_MEMBER, ANNOUNCE, AUTHORITIES, AWAIT_AUTHORITIES, AWAIT_SERVERS, BOOT, CHECK_BOOT, JOIN, PEER_STATUS, REACHED, RENEW, REPORT_CLONE,
+    SERVERS,
 };
 use crate::upgrade::sender::{self, ProgramSender};
 use pannier_front::{API_PREFIX, Front, Tunnels};
@@ -82,7 +83,7 @@ impl ClusterService {
                 let hub = Arc::clone(&self.relay);
                 hub.serve(caller, request, Box::new(move || self.membership.server.store().load().security().admits(&identity)))
             }
-            RENEW => pannier_rpc::respond(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
+            RENEW => pannier_rpc::respond(request, SMALL, |renew| async move { self.membership.renew(caller, &renew).await }).await,
             AUTHORITIES => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.authorities()) }).await,
             SERVERS => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.servers()) }).await,
             AWAIT_SERVERS => {
@@ -103,6 +104,7 @@ impl ClusterService {
                 pannier_rpc::rejection(&RpcError::Forbidden(format!("{path} is for servers, this is the certificate of {identity}")))
             }
             ANNOUNCE => pannier_rpc::respond(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
+            ADD_MEMBER => pannier_rpc::respond(request, SMALL, |(node, key)| self.membership.add_member(node, key, true)).await,
             BOOT => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.boot) }).await,
             REACHED => {
                 let reached = |(): ()| async move { Ok(self.membership.server.raft().builds().await.into_keys().collect::<Vec<u64>>()) };

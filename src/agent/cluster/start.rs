@@ -87,7 +87,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
 
     let log = OpenedLog::open(&data_dir.join("server")).await?;
     let directory = TrustDirectory::new(data_dir, "server");
-    let mut entry = enter(config, &directory, &log, &servers, &addresses).await?;
+    let mut entry = enter(config, data_dir, &log, &servers, &addresses).await?;
     join::discard_token(config.cluster.join_token.as_ref(), &entry.credentials);
     let tls = TlsContext::new(entry.credentials)?;
     let seal_key = directory.seal_key()?.ok_or_else(|| AgentError::System("the sealing key is missing from server/tls".to_owned()))?;
@@ -182,8 +182,11 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
 
     let announcement = Announcement { id: raft.id(), address: advertised.to_string(), name: config.node_name() };
     let has_moved = !former.is_empty() && !config.cluster.known_by.contains(&advertised.ip());
-    if has_moved || moved_server::is_unrecorded(&raft, &announcement.address) {
+    let has_new_address = has_moved || moved_server::is_unrecorded(&raft, &announcement.address);
+    if has_new_address || server.store().load().are_backups_paused() {
         parts.tasks.spawn(moved_server::notify_nodes(server, advertised));
+    }
+    if has_new_address {
         parts.tasks.spawn(moved_server::notify_servers(raft.clone(), advertised));
         parts.tasks.spawn(moved_server::answer_servers(raft.clone(), announcement.clone(), tls.clone(), Arc::clone(&clone_check)));
     }
@@ -219,11 +222,12 @@ struct Entry {
 /// Loads the identity from the data directory. If there is none, creates a cluster or joins one.
 async fn enter(
     config: &AgentConfig,
-    directory: &TrustDirectory,
+    data_dir: &Path,
     log: &OpenedLog,
     servers: &[String],
     addresses: &[IpAddr],
 ) -> Result<Entry, AgentError> {
+    let directory = &TrustDirectory::new(data_dir, "server");
     let (id, own) = (log.id(), Identity::server(log.id()));
     let has_others = !config.cluster.bootstrap && (!servers.is_empty() || config.server.bootstrap_expect > 1);
     // This server either creates a cluster alone, or agrees with the others on the server that creates it.
@@ -276,7 +280,10 @@ async fn enter(
             "bootstrap_expect = {expected}: list the addresses of all {expected} servers in server_join"
         )));
     }
-    let new_authority = trust::create_authority(id, addresses, secret, Timestamp::now())?;
+    let new_authority = match recovery::fetched_members(data_dir)?.zip(directory.earlier_seal_key()?) {
+        Some((saved, seal_key)) => trust::recover_authority(id, addresses, &saved, seal_key, Timestamp::now())?,
+        None => trust::create_authority(id, addresses, secret, Timestamp::now())?,
+    };
     directory.save_new_cluster(&new_authority)?;
     let NewCluster { credentials, authority, .. } = new_authority;
     Ok(Entry { credentials, formation: founder_formation, new_authority: Some(authority), servers: servers.to_vec() })
@@ -345,12 +352,19 @@ async fn initialize_security(server: &Server, data_dir: &Path, authority: Author
         server.prepare_autoscaling().await.map_err(|error| AgentError::System(error.to_string()))?;
         prepare_network(server, settings.has_network).await?;
         server.prepare_bootstrap(settings.opens_bootstrap).await.map_err(|error| AgentError::System(error.to_string()))?;
-        let security = ClusterSecurity { authorities: vec![authority], operator_token: token.digest(), ..ClusterSecurity::default() };
+        let mut security = ClusterSecurity { authorities: vec![authority], operator_token: token.digest(), ..ClusterSecurity::default() };
+        if let Some(saved) = recovery::fetched_members(data_dir)? {
+            security.recover_members(saved);
+        }
         let change = SecurityChange::Initialize(Box::new(security));
         server.change_security(change).await.map_err(|error: ServerError| AgentError::System(error.to_string()))?;
     }
     TrustDirectory::new(data_dir, "server").finish_bootstrap();
     info!(token_file = %path.display(), "a new cluster: its operator's token is in that file");
+    if data_dir.join(recovery::FETCHED_STATE).exists() {
+        println!("The cluster is recovered. The new token for its API (NOMAD_TOKEN) is in {}.", path.display());
+        return Ok(());
+    }
     let own = server.raft().leader().map_or_else(|| "ADDRESS".to_owned(), |(_, address)| address);
     println!(
         "A new cluster. The token for its API (NOMAD_TOKEN) is in {}; root on this machine needs none.\n\

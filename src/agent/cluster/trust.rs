@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::AgentError;
-use pannier_model::security::{Authority, ClusterSecurity, Identity};
+use pannier_model::security::{Authority, ClusterSecurity, Identity, SavedMembers};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{CertificateAuthority, Credentials, NewKey, TlsError, VALIDITY, read, write_private};
 use pannier_util::clock::Timestamp;
@@ -121,9 +121,36 @@ pub fn create_authority(server: u64, addresses: &[IpAddr], secret: Option<&[u8]>
         Some(secret) => (CertificateAuthority::of_secret(secret)?, SealKey::of_secret(secret)),
         None => (CertificateAuthority::create(now)?, SealKey::generate()?),
     };
+    found_with(&authority, seal_key, vec![authority.certificate().to_vec()], server, addresses, now)
+}
+
+/// Creates the first certificate of a cluster that keeps the authorities of a lost one. `seal_key` is that of the lost cluster.
+pub fn recover_authority(
+    server: u64,
+    addresses: &[IpAddr],
+    saved: &SavedMembers,
+    seal_key: SealKey,
+    now: Timestamp,
+) -> Result<NewCluster, TlsError> {
+    let trusted = saved.authorities.iter().map(|authority| authority.certificate.clone()).collect();
+    found_with(&issuing_authority(saved, &seal_key)?, seal_key, trusted, server, addresses, now)
+}
+
+pub fn issuing_authority(saved: &SavedMembers, seal_key: &SealKey) -> Result<CertificateAuthority, TlsError> {
+    authority(&ClusterSecurity { authorities: saved.authorities.clone(), ..ClusterSecurity::default() }, 0, seal_key)
+}
+
+fn found_with(
+    authority: &CertificateAuthority,
+    seal_key: SealKey,
+    trusted: Vec<Vec<u8>>,
+    server: u64,
+    addresses: &[IpAddr],
+    now: Timestamp,
+) -> Result<NewCluster, TlsError> {
     let key = NewKey::generate()?;
     let certificate = authority.issue(&key.request, Identity::server(server), addresses, VALIDITY, now)?;
-    let credentials = key.certified(certificate.to_vec(), vec![authority.certificate().to_vec()]);
+    let credentials = key.certified(certificate.to_vec(), trusted);
     let authority = Authority { certificate: authority.certificate().to_vec(), sealed_key: seal_key.seal(&authority.key())? };
     Ok(NewCluster { credentials, seal_key, authority })
 }

@@ -57,6 +57,8 @@ settings! {
         pub download_before_stop: bool = true;
         /// Whether to save traffic, and be found dead later.
         pub metered_link: bool = false;
+        /// Whether `node exec` may run commands as the agent's user.
+        pub allow_node_exec: bool = false;
         /// Bytes per second for images and artifacts, such as `100kB`.
         pub max_download_rate: Option<u64> = None, from parse_rate;
         /// TCP port at which the nodes of a site share layers.

@@ -108,6 +108,7 @@ pub fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -
         enforce_ephemeral_disk: section.enforce_ephemeral_disk,
         download_before_stop: section.download_before_stop,
         metered_link: section.metered_link,
+        allows_node_exec: section.allow_node_exec,
         backup_dirs: section.backup_dirs.clone().unwrap_or_default(),
         cgroup_parent: section.cgroup_parent.as_str().into(),
         ..defaults

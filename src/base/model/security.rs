@@ -214,6 +214,17 @@ pub enum SecurityChange {
     SetNodeSite(NodeId, Option<Text>),
     /// Assigns the nodes that will join with this token to a site.
     SetJoinTokenSite(u128, Text),
+    /// Records a node that has a valid certificate and no entry. It has joined after the backup from which the cluster was recovered.
+    AddMember(Identity, Joined),
+}
+
+/// Who belongs to a cluster. The encrypted backup of the state has it in a file of its own, so that the nodes return to a recovered cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedMembers {
+    pub authorities: Vec<Authority>,
+    pub nodes: BTreeMap<Identity, Joined>,
+    /// It includes all servers, because their logs must never be merged with that of the recovered cluster.
+    pub revoked: BTreeSet<Identity>,
 }
 
 impl ApiToken {
@@ -242,6 +253,27 @@ pub enum JoinRejection {
 impl ClusterSecurity {
     pub fn is_initialized(&self) -> bool {
         !self.authorities.is_empty()
+    }
+
+    /// `servers` are those in the Raft group. The first server of a cluster has never joined, so it has no entry here.
+    pub fn saved_members(&self, servers: impl Iterator<Item = u64>) -> SavedMembers {
+        let mut saved = SavedMembers { authorities: self.authorities.clone(), nodes: BTreeMap::new(), revoked: self.revoked.clone() };
+        saved.revoked.extend(servers.map(Identity::server));
+        for (identity, joined) in &self.members {
+            if identity.is_server() {
+                saved.revoked.insert(*identity);
+            } else {
+                saved.nodes.insert(*identity, joined.clone());
+            }
+        }
+        saved
+    }
+
+    /// Takes over the authorities and the nodes of a lost cluster.
+    pub fn recover_members(&mut self, saved: SavedMembers) {
+        self.authorities = saved.authorities;
+        self.members = saved.nodes.into_iter().collect();
+        self.revoked = saved.revoked;
     }
 
     /// What the holder of a secret may do at this time.
@@ -366,6 +398,19 @@ mod tests {
         );
         security.authorities.clear();
         assert_eq!(access(&security, 7, 1), None, "before there is a cluster, no token opens anything");
+    }
+
+    #[test]
+    fn a_recovery_admits_the_nodes_and_neither_servers_nor_revoked_nodes() {
+        let node = |id| Identity::client(NodeId(id));
+        let joined = Joined { key: [7; 32], at: Timestamp(1) };
+        let mut lost = security(1);
+        lost.members.extend([(node(1), joined.clone()), (Identity::server(2), joined)]);
+        lost.revoked.insert(node(2));
+        let mut recovered = ClusterSecurity::default();
+        recovered.recover_members(lost.saved_members([1].into_iter()));
+        assert_eq!(recovered.members.keys().collect::<Vec<_>>(), [&node(1)]);
+        assert_eq!(recovered.revoked, BTreeSet::from([Identity::server(1), Identity::server(2), node(2)]));
     }
 
     #[test]

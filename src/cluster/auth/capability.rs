@@ -178,6 +178,8 @@ capabilities! {
     NodeList "node-list" List Node,
     NodeRead "node-read" Read Node,
     NodeWrite "node-write" Operate Node,
+    /// Run a command on a node as the user of its agent.
+    NodeExec "node-exec" Everything Management,
     ServerList "server-list" List Node,
 
     NodePoolList "node-pool-list" List NodePool,

@@ -20,7 +20,7 @@ use pannier_model::{
 use pannier_util::clock::Timestamp;
 
 pub use self::instance::of_instance;
-pub(crate) use self::task::cause;
+pub(crate) use self::task::{cause, last_failure};
 pub use self::task::{is_restarting, next_start};
 pub use pannier_model::job_report::{JobHealth, ProblemKind};
 

@@ -81,6 +81,25 @@ pub fn job_command(verb: &str, key: &JobKey) -> String {
     format!("pannier job {verb}{} {}", namespace_flag(&key.namespace), quoted(&key.id))
 }
 
+/// Like [`job_command`]. The users of a project with `sites` do not know the id of its job, and the commands also take its name.
+pub fn command_for(verb: &str, job: &Job) -> String {
+    job_command(verb, &project_at_sites(job).unwrap_or_else(|| job.key.clone()))
+}
+
+/// The command that shows the instances of a job.
+pub fn status_command(job: &Job) -> String {
+    project_at_sites(job).map_or_else(|| job_command("status", &job.key), |project| project_command("ps", &project))
+}
+
+/// The command that shows the version of each site.
+pub fn fleet_command(job: &Job) -> String {
+    if job.is_project_at_sites() { "pannier site list".to_owned() } else { job_command("fleet", &job.key) }
+}
+
+pub fn project_at_sites(job: &Job) -> Option<JobKey> {
+    if job.is_project_at_sites() { job.project_key() } else { None }
+}
+
 /// Such as `pannier compose -p shop history`.
 pub fn project_command(verb: &str, project: &JobKey) -> String {
     let flag = if &*project.namespace == "default" { String::new() } else { format!(" --namespace {}", quoted(&project.namespace)) };
@@ -147,14 +166,15 @@ fn explain(state: &State, job: &Job, problem: &JobProblem, has_steps: bool, now:
                 if job.is_image_run() {
                     commands.push(job_command("result", key));
                 } else {
-                    commands.push(format!("pannier job eval{namespace} -force-reschedule {}", quoted(&key.id)));
+                    let name = project_at_sites(job).map_or_else(|| key.id.clone(), |project| project.id);
+                    commands.push(format!("pannier job eval{namespace} -force-reschedule {}", quoted(&name)));
                 }
                 format!("failed, will not be tried again: {cause}")
             }
         },
         ProblemKind::Restarting => format!("restarted {restarts} time{}: {cause}", if restarts == 1 { "" } else { "s" }),
         ProblemKind::Unplaced => {
-            commands.push(job_command("explain", key));
+            commands.push(command_for("explain", job));
             format!("could not be placed: {cause}")
         }
         ProblemKind::Unhealthy => {

@@ -79,6 +79,7 @@ pub use objects::Table;
 pub use ranges::KeyRange;
 pub use reverted_settings::RevertedSetting;
 pub use services::FoundInstance;
+pub use sites::FinalBackup;
 pub use store::Store;
 pub use tables::{State, Submission};
 pub use volumes::adoption as volume_adoption;

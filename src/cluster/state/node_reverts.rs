@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::State;
 use pannier_model::fleet::StageState;
 use pannier_model::node_revert::{NodeHistory, NodeRevert, describe_reverts};
-use pannier_model::{AllocId, Job, JobType, NodeId, NodeStatus};
+use pannier_model::{AllocId, Allocation, Job, JobType, NodeId, NodeStatus, event_kind};
 
 impl State {
     /// The nodes that have gone back from this version.
@@ -36,7 +36,27 @@ impl State {
     }
 
     pub fn describe_reverted_nodes(&self, job: &Job) -> Option<String> {
-        describe_reverts(&self.reverted_nodes(job), |id| self.node(id).cloned(), |revert| self.revert_detail(revert))
+        let reverts = self.reverted_nodes(job);
+        let nodes = describe_reverts(&reverts, |id| self.node(id).cloned(), |revert| self.revert_detail(revert))?;
+        let cause = reverts.iter().find_map(|(node, revert)| self.revert_cause(*node, revert));
+        Some(cause.map_or_else(|| nodes.clone(), |cause| format!("{nodes}: {cause}")))
+    }
+
+    /// Why the node has gone back, such as `till: it ended with exit code 1`.
+    pub fn revert_cause(&self, node: NodeId, revert: &NodeRevert) -> Option<String> {
+        let failed = revert.failed.reference();
+        let mut reverted = self.allocations_on_node(node).filter(|row| row.job == failed && row.is_reverted());
+        reverted.find_map(|row| Some(format!("{}: {}", row.group, self.failure_cause(row)?)))
+    }
+
+    /// What the node has reported about an instance that has failed. The exit after a stop is not the cause of that stop.
+    pub fn failure_cause(&self, allocation: &Allocation) -> Option<String> {
+        let job = self.specification(&allocation.job).map(|job| &**job);
+        allocation.task_states.values().find_map(|task| {
+            let stop = task.events.iter().rposition(|event| *event.kind == *event_kind::KILLING);
+            let end = stop.filter(|_| allocation.is_server_terminal()).unwrap_or(task.events.len());
+            crate::condition::last_failure(&task.events[..end], job)
+        })
     }
 
     /// For a Compose project, it speaks of releases.

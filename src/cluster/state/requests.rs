@@ -325,6 +325,8 @@ pub struct PauseDeployment {
 #[derive(Clone, Debug)]
 pub struct SkipWindows {
     pub id: DeploymentId,
+    /// `None`: at all sites.
+    pub site: Option<Text>,
 }
 
 /// Promotes the canaries of a deployment, or starts its next stage.

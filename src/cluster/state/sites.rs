@@ -8,8 +8,21 @@ use imbl::{OrdMap, OrdSet};
 use crate::{Change, State};
 use pannier_model::security::Identity;
 use pannier_model::site::Site;
+use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{Job, Node, NodeId, NodeStatus, Text, Volume, VolumeId};
 use pannier_util::shell::quoted;
+
+/// The backup that a box makes after its site was closed and its tasks have stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FinalBackup {
+    AwaitsBox,
+    AwaitsStop,
+    /// It starts now, or is in progress.
+    Due,
+    /// It is repeated.
+    Failed,
+    Saved,
+}
 
 /// It is updated together with the rows, and no snapshot contains it.
 #[derive(Clone, Default, PartialEq)]
@@ -86,10 +99,37 @@ impl State {
             && self.boxes_of_site(name).is_empty()
     }
 
+    /// The backup that ends the service of a volume. `None` unless its site is closed, and it has a schedule of backups.
+    pub fn final_backup(&self, volume: &Volume) -> Option<FinalBackup> {
+        let site = self.site_that_retired(volume.node)?;
+        let row = self.object::<Backups>(&BackupSubject::Volume(volume.id)).filter(|row| row.is_scheduled)?;
+        if volume.is_deleted() || volume.path().is_none() || !self.is_site_closed(&site.name) {
+            return None;
+        }
+        let closed_at = *site.retired.get(&volume.node)?;
+        let was_tried = row.last_run.as_ref().is_some_and(|last| last.started_at >= closed_at);
+        Some(if was_tried && row.has_saved() {
+            FinalBackup::Saved
+        } else if !self.is_box_ready(volume.node) {
+            FinalBackup::AwaitsBox
+        } else if !self.volume_users(volume).is_empty() {
+            FinalBackup::AwaitsStop
+        } else if was_tried {
+            FinalBackup::Failed
+        } else {
+            FinalBackup::Due
+        })
+    }
+
+    /// Whether a retired box may save the volume, because that is its final backup.
+    pub fn is_final_backup_due(&self, volume: &Volume) -> bool {
+        matches!(self.final_backup(volume), Some(FinalBackup::Due | FinalBackup::Failed))
+    }
+
     /// Whether the volume needs no backups, because its site is closed, or its box has left the site and cannot run its jobs.
     pub fn is_out_of_service(&self, volume: &Volume) -> bool {
         if let Some(site) = self.site_that_retired(volume.node) {
-            return self.is_site_closed(&site.name);
+            return self.is_site_closed(&site.name) && !self.is_final_backup_due(volume);
         }
         let has_left = volume.site.is_some() && volume.is_per_node() && self.node(volume.node).is_some_and(|node| node.site().is_none());
         has_left && self.jobs_of_volume(volume).into_iter().all(|job| job.is_project_at_sites())
@@ -161,6 +201,11 @@ impl State {
 
     pub fn boxes_with_data(&self, site: &str) -> BTreeSet<NodeId> {
         self.data_of_site(site).map(|volume| volume.node).collect()
+    }
+
+    /// Whether the cluster knows the node's key, so that the node can return without a token. The node of a server has none.
+    pub fn is_member(&self, node: NodeId) -> bool {
+        self.security().members.contains_key(&Identity::client(node))
     }
 
     pub fn is_node_revoked(&self, node: NodeId) -> bool {

@@ -2,8 +2,8 @@
 //! log, never in it. It is random, or derived from the secret with which the servers formed their cluster; whoever has that secret can
 //! decrypt what was sealed.
 //!
-//! This protects the log, snapshots and backups of them: whoever obtains one cannot admit members. It does not protect against root on a
-//! server, which can read both: the sealing key is a file with mode 0600 there. Keep that file out of backups.
+//! This protects the log, snapshots and copies of them: whoever obtains one cannot admit members. It does not protect against root on a
+//! server, which can read both: the sealing key is a file with mode 0600 there. The encrypted backup of the state has both, too.
 
 use std::fmt;
 use std::fs;

@@ -190,6 +190,10 @@ impl StateView for Overlaid<'_> {
         self.view.lacks_site_data(job, node)
     }
 
+    fn former_boxes(&self, node: &Node) -> Vec<NodeId> {
+        self.view.former_boxes(node)
+    }
+
     fn is_retired(&self, node: NodeId) -> bool {
         self.view.is_retired(node)
     }

@@ -186,12 +186,33 @@ impl<'a> Versions<'a> {
 
     /// The version for a new instance on this node, unless it is the newest.
     pub fn older_on(&self, node: &Node) -> Option<JobRef> {
+        self.older_of(node, None)
+    }
+
+    /// The same for one group. After a revert, the groups of a node may have different versions.
+    pub fn older_for(&self, node: &Node, group: &TaskGroup) -> Option<JobRef> {
+        self.older_of(node, Some(&group.name))
+    }
+
+    fn older_of(&self, node: &Node, group: Option<&str>) -> Option<JobRef> {
         if let Some(revert) = self.reverts.get(&node.id) {
             return Some(revert.restored.reference());
         }
         let held = self.held.get(&node.id).map(|held| held.version.reference());
-        let version = held.or_else(|| self.stages?.older_version(node, self.now).cloned());
-        version.filter(|version| *version != self.job.reference())
+        let allowed = held.or_else(|| self.stages?.older_version(node, self.now).cloned())?;
+        let of_data = self.version_of_former_boxes(node, group).filter(|version| version.modify_index > allowed.modify_index);
+        Some(of_data.unwrap_or(allowed)).filter(|version| *version != self.job.reference())
+    }
+
+    /// A box has the data of the boxes that it has replaced. So it gets no older version than theirs, which may have migrated that data.
+    fn version_of_former_boxes(&self, node: &Node, group: Option<&str>) -> Option<JobRef> {
+        let is_meant = |row: &Arc<Allocation>| {
+            let is_lasting = self.job.group(&row.group).is_some_and(|own| !own.run_once);
+            let has_gone_back = row.is_reverted() || row.is_abandoned_by_node();
+            row.job.key == self.job.key && is_lasting && !has_gone_back && group.is_none_or(|name| *row.group == *name)
+        };
+        let allocations = self.view.former_boxes(node).into_iter().flat_map(|former| self.view.allocations_on_node(former));
+        allocations.filter(is_meant).map(|row| row.job.clone()).max_by_key(|version| version.modify_index)
     }
 
     /// The version in which an instance returns after the restore or move of its volume, if a newer one has to wait for a window.

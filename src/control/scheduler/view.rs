@@ -43,6 +43,18 @@ pub trait StateView {
     fn is_retired(&self, _node: NodeId) -> bool {
         false
     }
+    /// The boxes whose place the node has taken at its site, or is taking.
+    fn former_boxes(&self, _node: &Node) -> Vec<NodeId> {
+        Vec::new()
+    }
+    /// Whether an operator wants this version at the node's site without waiting for a window.
+    fn is_urgent_at(&self, _node: &Node, _version: &JobRef) -> bool {
+        false
+    }
+    /// What the node has reported about an instance that has failed.
+    fn failure_cause(&self, _allocation: &Allocation) -> Option<String> {
+        None
+    }
     /// What has happened on a node that goes back, with the names that users have for the versions.
     fn revert_detail(&self, revert: &NodeRevert) -> String {
         revert.detail()

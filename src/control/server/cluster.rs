@@ -41,8 +41,7 @@ impl Server {
         let state = self.store().load();
         let evaluations = evaluations_for_node(&state, node, EvalTrigger::NodeUpdate, now);
         let is_awaited = state.node(node).is_some_and(|node| node.is_awaited());
-        let description =
-            if is_awaited { "it has not joined since the recovery, and needs a new join token" } else { "node heartbeat missed" };
+        let description = if is_awaited { crate::recovery::describe_awaited(&state, node) } else { "node heartbeat missed" };
         let (description, event) = (description.into(), Some(NodeEventKind::HeartbeatMissed));
         self.propose(Command::SetNodeStatus { node, status, description, evaluations, at: now, event }).await?;
         Ok(())

@@ -12,8 +12,10 @@ use super::repeated_request::deployment_changed_before;
 use super::{DeploymentChange, Server, ServerError, View, evaluation_of};
 use pannier_model::deployment::description;
 use pannier_model::plan::DeploymentUpdate;
-use pannier_model::{AllocId, Deployment, DeploymentId, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation};
+use pannier_model::site::Site;
+use pannier_model::{AllocId, Deployment, DeploymentId, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation, Text};
 use pannier_state::explanation::job_command;
+use pannier_state::objects::Write;
 use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
 
@@ -78,12 +80,27 @@ impl Server {
         self.update_deployment(&state, &deployment, update).await
     }
 
-    pub async fn skip_windows(&self, id: DeploymentId) -> Result<DeploymentChange, ServerError> {
+    pub async fn skip_windows(&self, id: DeploymentId, site: Option<Text>) -> Result<DeploymentChange, ServerError> {
         let state = self.store().load();
         let deployment = deployment_to_hurry(&state, id)?;
         let update = pannier_scheduler::urgency(&deployment);
         let update = update.ok_or_else(|| ServerError::Invalid(vec!["the deployment has no windows".to_owned()]))?;
-        self.update_deployment(&state, &deployment, update).await
+        match site {
+            Some(site) => self.skip_windows_of_site(&state, &deployment, &site).await,
+            None => self.update_deployment(&state, &deployment, update).await,
+        }
+    }
+
+    async fn skip_windows_of_site(&self, state: &State, deployment: &Deployment, name: &str) -> Result<DeploymentChange, ServerError> {
+        let mut site = Site::clone(state.site(name).ok_or(ServerError::NotFound("site not found".into()))?);
+        site.urgent_versions.retain(|version| version.key != deployment.job.key && state.job(&version.key).is_some());
+        site.urgent_versions.push(deployment.job.clone());
+        let index = site.modify_index;
+        self.propose(Write::put(site).if_index(Some(index)).into()).await?;
+        let evaluation = deployment_evaluation(state, deployment, Timestamp::now());
+        let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
+        let reply = self.propose(Command::UpsertEvaluations { evaluations: evaluation.into_iter().collect() }).await?;
+        Ok(DeploymentChange { eval_id, index: reply.index, reverted_to: None })
     }
 
     /// Sets the health of instances by hand, for `health_check = "manual"` or to override their node's result.

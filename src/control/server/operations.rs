@@ -60,7 +60,7 @@ impl Server {
             Operation::EvaluateNode(request, responder) => responder.send(self.evaluate_node(request.id).await?),
             Operation::SetNodeEligibility(request, responder) => responder.send(Box::pin(self.request_eligibility(*request)).await?),
             Operation::HoldNode(request, responder) => responder.send(Box::pin(self.hold_node(request.id, request.hold)).await?),
-            Operation::SkipWindows(request, responder) => responder.send(Box::pin(self.skip_windows(request.id)).await?),
+            Operation::SkipWindows(request, responder) => responder.send(Box::pin(self.skip_windows(request.id, request.site)).await?),
             Operation::DrainNode(request, responder) => responder.send(Box::pin(self.request_drain(*request)).await?),
             Operation::PurgeNode(request, responder) => responder.send(self.purge_node(request.id).await?),
             Operation::CheckMaintenance(request, responder) => responder.send(Box::pin(self.check_maintenance(request.node)).await?),

@@ -5,11 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::snapshots::{internal, restore_commands};
 use super::volumes::interrupted::end_operations;
 use super::{Server, ServerError};
 use crate::variables::root_keys;
-use pannier_model::security::SecurityChange;
+use pannier_codec::{CodecError, Persisted};
+use pannier_model::security::{SavedMembers, SecurityChange};
 use pannier_model::{Node, NodeStatus};
 use pannier_raft::Raft;
 use pannier_state::command::Request;
@@ -22,6 +25,36 @@ use pannier_util::task;
 
 /// More entries than the lost servers can plausibly have written after the recovered state.
 const LOST_INDEXES: u64 = 10_000_000;
+
+/// More entries than a recovered cluster writes in a second, on average.
+const INDEXES_PER_SECOND: u64 = 100;
+
+/// The content of [`pannier_model::backup_policy::MEMBERS_FILE`].
+#[derive(Serialize, Deserialize)]
+struct MembersFile(SavedMembers);
+
+impl Persisted for MembersFile {
+    const KIND: u8 = 92;
+    const VERSION: u16 = 1;
+}
+
+pub(crate) fn encode_members(members: SavedMembers) -> Result<Vec<u8>, CodecError> {
+    pannier_codec::encode(&MembersFile(members))
+}
+
+pub fn decode_members(encoded: &[u8]) -> Result<SavedMembers, CodecError> {
+    Ok(pannier_codec::decode::<MembersFile>(encoded)?.0)
+}
+
+/// Advances the index of a saved state by its age.
+///
+/// Nodes may have returned to an earlier recovery from the same backups. They wait for a newer index than they have seen there.
+pub fn advance_by_age(saved: &[u8], age: Duration) -> Result<Vec<u8>, ServerError> {
+    let mut state = snapshot::decode(saved).map_err(internal)?;
+    let index = state.index() + 1 + age.as_secs() * INDEXES_PER_SECOND;
+    state.apply(index, &Request { id: 0, command: Command::Noop }).0.map_err(internal)?;
+    snapshot::encode(&state).map_err(internal)
+}
 
 /// Writes the current assignments, which outlast a restore, into the metadata of the saved nodes. Returns whether any has changed.
 pub(super) fn keep_sites(saved: &mut State, current: &State) -> bool {
@@ -42,6 +75,14 @@ pub fn opens_variables(key: &SealKey, saved: &[u8]) -> Result<bool, ServerError>
     Ok(state.root_keys().next_back().is_none_or(|row| root_keys::open(key, row).is_ok()))
 }
 
+pub(super) fn describe_awaited(state: &State, node: pannier_model::NodeId) -> &'static str {
+    if state.is_member(node) {
+        "it has not joined since the recovery, and returns by itself when it reaches a server"
+    } else {
+        "it has not joined since the recovery, and needs a new join token"
+    }
+}
+
 /// Marks the nodes of a lost cluster that have not joined `current`, so that they do not seem to work. Returns whether there are any.
 pub(super) fn mark_awaited_nodes(saved: &mut State, current: &State) -> bool {
     let is_lost = saved.is_of_other_cluster(current);
@@ -53,7 +94,7 @@ pub(super) fn mark_awaited_nodes(saved: &mut State, current: &State) -> bool {
     let describe = |node: &&Arc<Node>| Command::SetNodeStatus {
         node: node.id,
         status: NodeStatus::Ready,
-        description: "it has not joined since the recovery".into(),
+        description: describe_awaited(current, node.id).into(),
         evaluations: Vec::new(),
         at: node.status_updated_at,
         event: None,

@@ -44,6 +44,7 @@ impl Running {
 }
 
 impl Drop for Running {
+    #[expect(clippy::disallowed_methods, reason = "the test calls it on a plain thread")]
     fn drop(&mut self) {
         if !self.loops.is_empty() {
             tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(self.stop()));

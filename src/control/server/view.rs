@@ -158,6 +158,20 @@ impl StateView for View<'_> {
         self.0.lacks_site_data(job, node)
     }
 
+    fn former_boxes(&self, node: &Node) -> Vec<NodeId> {
+        let Some(site) = node.site().and_then(|name| self.0.site(name)) else { return Vec::new() };
+        let replaced = site.replacement.iter().filter(|replacement| replacement.new == Some(node.id));
+        site.retired.keys().copied().chain(replaced.map(|replacement| replacement.old)).collect()
+    }
+
+    fn is_urgent_at(&self, node: &Node, version: &JobRef) -> bool {
+        node.site().and_then(|name| self.0.site(name)).is_some_and(|site| site.urgent_versions.contains(version))
+    }
+
+    fn failure_cause(&self, allocation: &Allocation) -> Option<String> {
+        self.0.failure_cause(allocation)
+    }
+
     fn is_retired(&self, node: NodeId) -> bool {
         self.0.is_retired(node)
     }

@@ -47,6 +47,9 @@ pub struct InstallArgs {
     /// Serve the routes of jobs on the ports 80 and 443 of this node
     #[arg(long)]
     ingress: bool,
+    /// Let holders of a management token run commands on this machine as root, with `pannier node exec`
+    #[arg(long)]
+    allow_node_exec: bool,
     /// Accept the terms of service of Let's Encrypt, which then certifies public names; give it on all servers
     #[arg(long, requires = "server")]
     accept_terms: bool,
@@ -179,6 +182,7 @@ impl InstallArgs {
                 client: self.client,
                 ingress: self.ingress,
                 network: self.network,
+                allow_node_exec: self.allow_node_exec,
                 accept_terms: self.accept_terms,
                 api_hosts: self.api_host,
                 join: self.join,

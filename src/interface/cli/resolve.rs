@@ -6,6 +6,7 @@ use super::connection::Session;
 use super::stdin;
 use super::style::printable;
 use pannier_client::{Client, ClientError};
+use pannier_model::project::job_ids;
 use pannier_wire::types::node::NodeListStub;
 
 const UUID_LENGTH: usize = 36;
@@ -60,7 +61,11 @@ pub async fn job(session: &Session, prefix: &str) -> anyhow::Result<JobTarget> {
     let is_exact = session.client.namespace() != Some("*") && page.value.first().is_some_and(|job| job.id == prefix);
     let mut jobs = if is_exact || page.next_token.is_empty() { page.value } else { session.client.list_jobs(prefix).await? };
     let ids: Vec<String> = jobs.iter().map(|job| job.id.clone()).collect();
-    let id = pick("job", prefix, &ids)?;
+    // A project with `sites` has only the job of its global services.
+    let id = match job_ids(prefix).into_iter().find(|id| ids.contains(id)) {
+        Some(id) => id,
+        None => pick("job", prefix, &ids)?,
+    };
     jobs.retain(|job| job.id == id);
     match jobs.as_slice() {
         [job] if !job.namespace.is_empty() => Ok(JobTarget { client: session.client.in_namespace(&job.namespace), id }),
@@ -119,7 +124,7 @@ pub async fn node(session: &Session, prefix: &str) -> anyhow::Result<String> {
             let listed = named.iter().take(MAX_LISTED_MATCHES);
             let line = |row: &&NodeListStub| {
                 let status = if row.suspect { "suspect" } else { row.status.as_str() };
-                printable(format!("  {}  {status}  {}", row.id, row.site).trim_end())
+                printable(format!("  {}  {status}  {}  {}", row.id, row.mac_address, row.site).trim_end())
             };
             let lines: Vec<_> = listed.map(line).collect();
             bail!("{} nodes are called {prefix:?}; choose one by its id:\n{}", named.len(), lines.join("\n"));

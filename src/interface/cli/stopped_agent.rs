@@ -11,6 +11,7 @@ use futures_util::future::LocalBoxFuture;
 
 use pannier_installer::InstalledService;
 use pannier_model::pushed_image::PushedImage;
+use pannier_util::clock::Timestamp;
 use pannier_wire::ROOT_SOCKET;
 
 type Repair<'a, T> = LocalBoxFuture<'a, anyhow::Result<T>>;
@@ -41,6 +42,14 @@ type RowCounts = Vec<(&'static str, usize)>;
 pub struct StateBackup {
     pub state: Vec<u8>,
     pub seal_key: Vec<u8>,
+    /// Without them, the recovered cluster has a new authority.
+    pub members: Option<BackupMembers>,
+}
+
+pub struct BackupMembers {
+    /// The file [`pannier_model::backup_policy::MEMBERS_FILE`].
+    pub encoded: Vec<u8>,
+    pub saved_at: Timestamp,
 }
 
 pub struct Invitation {

@@ -35,6 +35,15 @@ impl Client {
         self.open_session(call.query("tty", if tty { "true" } else { "false" })).await
     }
 
+    /// Runs a command on a node. An empty one stands for a login shell.
+    pub async fn exec_on_node(&self, node: &str, command: &[String], tty: bool) -> Result<(ExecInputs, ExecOutputs), ClientError> {
+        let mut call = ApiRequest::get(&["client", "exec"]).query("node_id", node).query("tty", if tty { "true" } else { "false" });
+        if !command.is_empty() {
+            call = call.query("command", serde_json::Value::from(command).to_string());
+        }
+        self.open_session(call).await
+    }
+
     /// Runs an action of a job. `query` can have `action`, `allocID`, `group`, `task` and `tty`.
     pub async fn run_action(&self, job: &str, query: &[(&str, &str)]) -> Result<(ExecInputs, ExecOutputs), ClientError> {
         let call = ApiRequest::get(&["job", job, "action"]);

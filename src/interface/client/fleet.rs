@@ -12,8 +12,10 @@ impl Client {
         self.fetch(ApiRequest::get(&["job", id, "fleet"])).await
     }
 
-    pub async fn skip_windows(&self, id: &str) -> Result<DeploymentUpdateResponse, ClientError> {
-        self.put(ApiRequest::new(Method::PUT, &["deployment", "skip-windows", id]), &serde_json::json!({})).await
+    pub async fn skip_windows(&self, id: &str, site: Option<&str>) -> Result<DeploymentUpdateResponse, ClientError> {
+        let mut path = vec!["deployment", "skip-windows", id];
+        path.extend(site);
+        self.put(ApiRequest::new(Method::PUT, &path), &serde_json::json!({})).await
     }
 
     pub async fn node_site(&self, id: &str) -> Result<SiteAssignment, ClientError> {

@@ -12,6 +12,7 @@ pub struct Settings {
     pub client: bool,
     pub ingress: bool,
     pub network: bool,
+    pub allow_node_exec: bool,
     pub accept_terms: bool,
     pub api_hosts: Vec<String>,
     pub join: Vec<String>,
@@ -45,6 +46,7 @@ impl Settings {
         set(&mut config, &["ports", "rpc"], self.rpc_port);
         set(&mut config, &["server", "enabled"], enabled(self.server));
         set(&mut config, &["client", "enabled"], enabled(self.client));
+        set(&mut config, &["client", "allow_node_exec"], enabled(self.allow_node_exec));
         set(&mut config, &["ingress", "enabled"], enabled(self.ingress));
         set(&mut config, &["ingress", "api_hosts"], (!self.api_hosts.is_empty()).then_some(&self.api_hosts));
         set(&mut config, &["certificates", "accept_terms"], enabled(self.accept_terms));

@@ -1,6 +1,6 @@
 //! Encrypted backups in the format of restic, in a directory or in S3.
 //!
-//! Start at [`Repository`]. Everything blocks: call it from a plain thread, never from async code.
+//! Start at [`Repository`]. It blocks, so only the backup process uses it. Agents and commands call [`namesakes`], which is async.
 //!
 //! `rustic_core` turns files into packs, reads blobs, and has the types of the format. These parts are our own:
 //!

@@ -14,7 +14,12 @@ use crate::target::Target;
 const THREADS: usize = 16;
 
 /// The sorted paths of the other repositories for the name in `access`: at its site, or at all sites if it has none.
-pub fn namesakes(access: &RepositoryAccess) -> Result<Vec<Text>> {
+pub async fn namesakes(access: RepositoryAccess) -> Result<Vec<Text>> {
+    // `blocking::run` would stay on the thread of a single-threaded runtime, where a bucket cannot run its own.
+    tokio::task::spawn_blocking(move || list(&access)).await.unwrap_or(Err(BackupError::Cancelled))
+}
+
+fn list(access: &RepositoryAccess) -> Result<Vec<Text>> {
     let mut parts = access.repository.rsplit('/');
     let (Some(name), Some(namespace)) = (parts.next().map(without_id), parts.next()) else { return Ok(Vec::new()) };
     let store = store::open(&Target::of(access))?;
@@ -56,7 +61,7 @@ mod tests {
             std::fs::create_dir_all(target.path().join(path)).unwrap();
         }
         let policy = BackupPolicy::new(BackupTarget::of(target.path().to_str().unwrap()));
-        let of = |path: &str| namesakes(&RepositoryAccess::new(&policy, path.into(), BackupSecrets::default())).unwrap();
+        let of = |path: &str| list(&RepositoryAccess::new(&policy, path.into(), BackupSecrets::default())).unwrap();
         assert_eq!(of("volumes/default/db"), [paths[0], paths[1], paths[2]].map(Text::from));
         assert_eq!(of(paths[0]), [Text::from(paths[1])]);
     }

@@ -77,6 +77,8 @@ pub struct NodeConfig {
     pub download_before_stop: bool,
     /// Whether the node saves traffic to the servers; see [`pannier_model::metered_link`].
     pub metered_link: bool,
+    /// Whether an operator may run commands on the machine.
+    pub allows_node_exec: bool,
     /// Whether every user of the machine may use the agent's API without a token. The agent can end that at any time.
     pub is_open_to_local_users: Arc<AtomicBool>,
     /// The directories in which backups may be stored.
@@ -165,6 +167,7 @@ impl NodeConfig {
             enforce_ephemeral_disk: false,
             download_before_stop: true,
             metered_link: false,
+            allows_node_exec: false,
             is_open_to_local_users: Arc::default(),
             backup_dirs: Vec::new(),
             cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),

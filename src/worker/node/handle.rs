@@ -104,6 +104,10 @@ impl NodeHandle {
         self.shared.now().since(self.shared.heard_at()) < self.shared.allowed_silence()
     }
 
+    pub fn allows_node_exec(&self) -> bool {
+        self.shared.config.allows_node_exec
+    }
+
     pub fn node_id(&self) -> NodeId {
         self.shared.node.load().id
     }

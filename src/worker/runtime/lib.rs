@@ -7,6 +7,7 @@ pub mod cgroup;
 pub mod driver;
 pub mod drivers;
 pub mod exec;
+pub mod host_command;
 pub mod kept_root;
 pub mod launch;
 pub mod launcher;

@@ -4,6 +4,7 @@ mod deltas;
 mod operation;
 mod replacement;
 mod unattended;
+mod worst_day;
 
 use std::fs;
 use std::path::PathBuf;

@@ -23,6 +23,7 @@ fn a_bad_setting_goes_back_and_commands_and_tables_tell_two_sites_apart() {
         shops.join(name, site, &["-node", "counter", "-memory-total-mb", "256"]);
         set_printer(&shops, site, &format!("{site}-1"));
     }
+    assert!(shops.cli(&["node", "status"]).contains(&shops.cluster.agent("c2").mac()), "the label of a box tells it apart");
     shops.push("till:1", &[]);
     let mut services = json!({"till": service_with_data(TILL)});
     services["till"]["x-pannier"] = json!({"site_env": ["PRINTER"]});

@@ -91,6 +91,8 @@ fn follow_sites(site: &Site) {
     let output = server.run(&guide.file("what to do about them:"));
     guide.shows(&output, "is offline");
     server.run(&guide.file("take `-site`:"));
+    let shell = guide.file("or runs one command:");
+    assert!(server.run(&format!("{} </dev/null", shell.trim())).contains("Filesystem"));
 
     let list_locally = guide.file("On the box:");
     let containers = || offline_box.try_run(&list_locally).1;
@@ -107,6 +109,14 @@ fn follow_sites(site: &Site) {
     let output = server.run(&guide.file("and asks:"));
     let token = output.split_whitespace().find(|word| word.starts_with("pannier-join.")).expect("a join token");
     guide.shows(&output.replace(token, "TOKEN").replace(&server.0.ip, "10.0.0.1"), "from the backup of");
+
+    server.run("pannier uninstall -purge");
+    server.write("password.txt", "BACKUP_PASSWORD");
+    guide.substitute("s3://", "http://10.77.0.4:9000/");
+    guide.substitute("pannier install", "pannier install -subnet 10.77.0.0/24");
+    server.run(&guide.file("On the new machine:"));
+    let ask_release = || server.try_run("pannier compose exec -T --site shop-1 till sh -c 'echo $RELEASE'").1;
+    assert!(comes_true(|| ask_release().trim() == "1.1"), "{}", server.try_run("pannier status").1);
     assert!(!guide.has_more_blocks());
 }
 

@@ -23,6 +23,8 @@ pub const RECOVERED_IMAGES: &str = "server/recovered-images";
 /// The files in a backup of the cluster's state.
 pub const STATE_FILE: &str = "state.bin";
 pub const SEAL_KEY_FILE: &str = "seal.key";
+/// It has the [`crate::security::SavedMembers`]. Backups from before 0.19 lack it, and so do those of an agent without a cluster.
+pub const MEMBERS_FILE: &str = "members";
 
 const PAUSE_LIMITS: std::ops::RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(3600);
 

@@ -14,6 +14,10 @@ pub const DEFAULT_HTTP_PORT: u16 = 4646;
 /// The attribute that describes a problem with the node's disk. It is missing if there is none.
 pub const DISK_PROBLEM: &str = "unique.storage.problem";
 
+/// The attributes that are on the label of a machine. They tell apart the nodes from one image, which have one name.
+pub const MAC_ADDRESS: &str = "unique.network.mac-address";
+pub const SERIAL_NUMBER: &str = "unique.platform.serial-number";
+
 /// The attribute that names the sticky disks which a node keeps for allocations that the servers do not know.
 pub const KEPT_DISKS: &str = "unique.storage.kept_disks";
 

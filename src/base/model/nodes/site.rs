@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fleet::SITE_KEY;
 use crate::security::{ClusterSecurity, Digest, Identity};
-use crate::{Constraint, Job, Node, NodeId, Operand, Text, VolumeId, variable};
+use crate::{Constraint, Job, JobRef, Node, NodeId, Operand, Text, VolumeId, variable};
 use pannier_util::clock::Timestamp;
 
 /// The path under which a task reads its job's variable for the site of its node. No variable is stored there.
@@ -32,6 +32,9 @@ pub struct Site {
     pub modified_at: Timestamp,
     pub create_index: u64,
     pub modify_index: u64,
+    /// The versions that the site gets without waiting for a window, one for each job.
+    #[serde(default)]
+    pub urgent_versions: Vec<JobRef>,
 }
 
 /// An operator's order to give the volumes of one box to another.
@@ -55,8 +58,17 @@ pub struct Replacement {
 
 impl Site {
     pub fn new(name: Text, now: Timestamp) -> Self {
-        let (waiting, retired) = Default::default();
-        Self { name, waiting, retired, replacement: None, created_at: now, modified_at: now, create_index: 0, modify_index: 0 }
+        Self {
+            name,
+            waiting: BTreeSet::new(),
+            retired: BTreeMap::new(),
+            replacement: None,
+            created_at: now,
+            modified_at: now,
+            create_index: 0,
+            modify_index: 0,
+            urgent_versions: Vec::new(),
+        }
     }
 
     pub fn retire(&mut self, node: NodeId, now: Timestamp) {

@@ -15,9 +15,12 @@ pub const INPUTS_KEY: &str = "compose_inputs";
 /// A container has failed when it has crashed this often in a row.
 pub const MAX_FAILURES: u32 = 3;
 
+/// It follows the project's name in the id of the job with the global services.
+pub const GLOBAL_SUFFIX: &str = "-global";
+
 /// The ids of the main job, and of the job with the global services.
 pub fn job_ids(project: &str) -> [String; 2] {
-    [project.to_owned(), format!("{project}-global")]
+    [project.to_owned(), format!("{project}{GLOBAL_SUFFIX}")]
 }
 
 /// The variable with the values of `compose env`. No service can have this name, so no task can read it.
@@ -46,7 +49,7 @@ impl Job {
             return self.one_off_of();
         }
         let project: &str = self.meta.get(PROJECT_KEY)?;
-        matches!(self.key.id.strip_prefix(project), Some("" | "-global")).then_some(project)
+        matches!(self.key.id.strip_prefix(project), Some("" | GLOBAL_SUFFIX)).then_some(project)
     }
 
     /// Whether this is the job of a project with `sites`. Its nodes may run different versions for days.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
+use crate::project::GLOBAL_SUFFIX;
 use crate::{AllocId, Job, JobKey, Text};
 use pannier_util::clock::Timestamp;
 
@@ -288,6 +289,8 @@ impl fmt::Display for ReleaseFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Service(ServiceFailure { service, fault, .. }) => write!(formatter, "service {service:?} {fault}"),
+            // Users do not know the job of the global services. The cause names its nodes.
+            Self::Deployment(job, cause) if job.ends_with(GLOBAL_SUFFIX) => write!(formatter, "the deployment has ended: {cause}"),
             Self::Deployment(job, cause) => write!(formatter, "the deployment has ended: {cause}; `pannier job status {job}` says more"),
             Self::Unplaced(_, cause) => write!(formatter, "no node can run the project: {cause}"),
             Self::Cancelled => formatter.write_str("the release was cancelled"),

@@ -21,7 +21,7 @@ pub(super) mod simulated;
 mod tail;
 #[cfg(test)]
 pub(super) mod tests;
-mod trailing_zeros;
+mod torn_write;
 mod write_times;
 mod writer;
 

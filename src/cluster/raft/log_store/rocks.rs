@@ -3,19 +3,21 @@
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use rocksdb::{BlockBasedOptions, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME};
 use rocksdb::{IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions};
 
 use super::device::{LogDevice, Operation, Recovered};
 use super::tail::entry_bytes;
-use super::trailing_zeros::Truncation;
+use super::torn_write::{self, Unsynced};
 use crate::error::RaftError;
 use crate::records::{FormatRecord, IdentityRecord, LogIdRecord, LogRecord, VoteRecord};
 use crate::types::{Entry, LogId};
 use pannier_codec::{CodecError, Persisted};
 use pannier_util::random::random_u128;
 use pannier_util::rocksdb_error;
+use pannier_util::sync::lock;
 
 /// Layout of the directory. Version 1: column families `log` (index as u64 big-endian -> [`LogRecord`]) and `meta` (the keys below).
 const FORMAT: u16 = 1;
@@ -32,16 +34,17 @@ const PURGED_KEY: &str = "purged";
 pub(super) struct Rocks {
     db: DB,
     path: PathBuf,
+    unsynced: Mutex<Unsynced>,
 }
 
 impl Rocks {
     /// Opens or creates the database and checks that the log is complete.
     pub(super) fn open(path: &Path) -> Result<(Self, Recovered), RaftError> {
         let db = open_database(path).or_else(|error| match error {
-            RaftError::DamagedLog { .. } => open_without_trailing_zeros(path, error),
+            RaftError::DamagedLog { .. } => open_without_torn_write(path, error),
             _ => Err(error),
         })?;
-        let rocks = Self { db, path: path.to_owned() };
+        let rocks = Self { db, path: path.to_owned(), unsynced: Mutex::default() };
         let recovered = rocks.recover()?;
         Ok((rocks, recovered))
     }
@@ -75,7 +78,7 @@ impl Rocks {
         }
         // 0 would look like an unset id.
         let id = ((random_u128() >> 64) as u64).max(1);
-        let mut batch = WriteBatch::default();
+        let mut batch = lock(&self.unsynced).batch();
         let records = [
             (FORMAT_KEY, pannier_codec::encode(&FormatRecord { version: FORMAT })),
             (ID_KEY, pannier_codec::encode(&IdentityRecord { id })),
@@ -112,9 +115,11 @@ impl Rocks {
         bytes.map(|bytes| pannier_codec::decode(&bytes)).transpose().map_err(|error| self.codec_error(&error))
     }
 
-    fn write_batch(&self, batch: WriteBatch, durable: bool) -> io::Result<()> {
+    fn write_batch(&self, mut batch: WriteBatch, durable: bool) -> io::Result<()> {
+        super::torn_write::mark_end(&mut batch);
         let mut options = WriteOptions::default();
         options.set_sync(durable);
+        lock(&self.unsynced).note_write(batch.size_in_bytes(), durable);
         self.db.write_opt(batch, &options).map_err(io_error)
     }
 
@@ -143,25 +148,19 @@ fn open_database(path: &Path) -> Result<DB, RaftError> {
     DB::open_cf_descriptors(&database_options(), path, families).map_err(|error| open_error(path, error.into_string()))
 }
 
-/// Opens the database after removing zeros from the end of its write-ahead log. `damage` is the error without this repair.
-fn open_without_trailing_zeros(path: &Path, damage: RaftError) -> Result<DB, RaftError> {
-    let Some(cut) = Truncation::make(path).map_err(|source| RaftError::io(path, source))? else { return Err(damage) };
-    match open_database(path) {
-        Ok(db) => {
-            tracing::warn!(path = %path.display(), "the end of the log was never written, as after a power failure: it is left out");
-            Ok(db)
-        }
-        Err(_) => {
-            cut.undo().map_err(|source| RaftError::io(path, source))?;
-            Err(damage)
-        }
+/// `damage` is the error without this repair.
+fn open_without_torn_write(path: &Path, damage: RaftError) -> Result<DB, RaftError> {
+    if !torn_write::remove(path).map_err(|source| RaftError::io(path, source))? {
+        return Err(damage);
     }
+    tracing::warn!(path = %path.display(), "the last write to the log was never completed, as after a power failure: it is left out");
+    open_database(path)
 }
 
 impl LogDevice for Rocks {
     fn write(&self, operations: &[Operation], durable: bool) -> io::Result<()> {
         let (log, meta) = (self.log_family(), self.meta_family());
-        let mut batch = WriteBatch::default();
+        let mut batch = lock(&self.unsynced).batch();
         for operation in operations {
             match operation {
                 Operation::Append(entries) => {

@@ -63,6 +63,7 @@ fn signal() -> (IOFlushed<TypeConfig>, oneshot::Receiver<io::Result<()>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::disallowed_methods, reason = "the test calls it on a plain thread")]
 async fn a_reader_goes_by_the_log_as_it_is_after_a_truncation() {
     let (mut store, memory) = memory_store();
     for index in 0..6 {

@@ -147,6 +147,7 @@ struct Writer {
 }
 
 impl Writer {
+    #[expect(clippy::disallowed_methods, reason = "the writer has a thread of its own")]
     fn run(mut self) {
         while let Some(first) = self.jobs.blocking_recv() {
             let batch = self.drain(first);

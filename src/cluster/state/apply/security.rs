@@ -31,6 +31,11 @@ impl Transaction<'_> {
                 security.join_tokens.remove(id).ok_or(Rejection::JoinTokenNotFound)?;
             }
             SecurityChange::Join { token, secret, identity, key, at } => security.join(*token, secret, *identity, *key, *at)?,
+            SecurityChange::AddMember(identity, joined) => {
+                if security.admits(identity) {
+                    security.members.entry(*identity).or_insert_with(|| joined.clone());
+                }
+            }
             SecurityChange::Revoke(identity) => {
                 security.members.remove(identity);
                 security.revoked.insert(*identity);

@@ -90,23 +90,40 @@ pub(super) fn waits(event: &TaskEvent) -> bool {
 
 /// The reason for the task's last exit or failure, as text for users.
 pub(crate) fn cause(state: &TaskState, job: Option<&Job>) -> Option<String> {
-    let is_cause = |event: &&TaskEvent| !event_kind::is_routine(&event.kind) && &*event.kind != event_kind::CHECK;
     // What happened since a running task was started is not the cause of its restart.
     let events = if state.state == TaskRunState::Running { split_at_start(state).0 } else { &state.events };
-    let event = events.iter().rfind(is_cause)?;
+    let event = events.iter().rfind(|event| is_cause(event))?;
+    Some(describe_cause(event, job))
+}
+
+/// The last exit, failed start or failed check among the events, as text for users.
+pub(crate) fn last_failure(events: &[TaskEvent], job: Option<&Job>) -> Option<String> {
+    let is_failed_check = |event: &TaskEvent| {
+        let status = event.details.get("status");
+        *event.kind == *event_kind::CHECK && status.is_some_and(|status| **status == *ServiceStatus::Critical.name())
+    };
+    let event = events.iter().rfind(|event| is_failed_check(event) || is_cause(event))?;
+    Some(if is_failed_check(event) { event.message.to_string() } else { describe_cause(event, job) })
+}
+
+fn is_cause(event: &TaskEvent) -> bool {
+    !event_kind::is_routine(&event.kind) && &*event.kind != event_kind::CHECK
+}
+
+fn describe_cause(event: &TaskEvent, job: Option<&Job>) -> String {
     if &*event.kind != event_kind::TERMINATED {
-        return Some(format!("{}: {}", event.kind, event.message));
+        return format!("{}: {}", event.kind, event.message);
     }
     let detail = |key: &str| event.details.get(key).map(|value| &**value).filter(|value| !value.is_empty());
     if let Some(message) = detail(EXIT_MESSAGE_DETAIL) {
-        return Some(message.to_owned());
+        return message.to_owned();
     }
     let (setting, advice_after_exit) = match job {
         Some(job) if job.is_image_run() => ("`MemoryMB`", ""),
         Some(job) if job.project().is_some() || job.one_off_of().is_some() => ("`mem_limit`", ""),
         _ => ("`memory` in its `resources`", "; a program that is to end needs `type = \"batch\"`"),
     };
-    Some(match (detail("oom_killed"), detail("signal"), detail("exit_code")) {
+    match (detail("oom_killed"), detail("signal"), detail("exit_code")) {
         (Some("true"), ..) => match MemoryLimit::of(event) {
             Some(MemoryLimit::Task) => format!("it was killed because it used more memory than its limit; raise {setting}"),
             Some(MemoryLimit::Node) => {
@@ -118,5 +135,5 @@ pub(crate) fn cause(state: &TaskState, job: Option<&Job>) -> Option<String> {
         (.., Some("0")) => format!("it ended by itself with exit code 0{advice_after_exit}"),
         (.., Some(code)) => format!("it ended with exit code {code}"),
         _ => event.message.to_string(),
-    })
+    }
 }

@@ -20,7 +20,7 @@ impl Object for Volume {
         let before = state.volume(self.id).map(|volume| &**volume).filter(|volume| !volume.is_deleted());
         let check = || {
             if let Some(before) = before.filter(|before| self.is_deleted() || (before.node, before.copy) != (self.node, self.copy)) {
-                check_unused(state, before)?;
+                check_unused(state, before, self.is_deleted())?;
             }
             if self.is_deleted() {
                 return Ok(());
@@ -57,9 +57,10 @@ impl Object for Volume {
     }
 }
 
-/// Users on a node that is away do not count: a volume must be recoverable without that node. The scheduler gives them up afterwards.
-fn check_unused(state: &State, volume: &Volume) -> Result<(), String> {
-    let is_ready = state.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready);
+/// Users on a node that is away do not count: a volume must be recoverable without that node. The scheduler gives them up afterwards. A
+/// deletion does not wait for a node that has not returned to a recovered cluster either.
+fn check_unused(state: &State, volume: &Volume, is_deletion: bool) -> Result<(), String> {
+    let is_ready = state.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready && !(is_deletion && node.is_awaited()));
     match state.volume_users(volume).into_iter().find(|row| is_ready && !row.is_terminal()) {
         Some(user) => {
             Err(format!("volume {:?} is in use by {}; `pannier job stop {}` stops it", volume.name, user.name(), user.job.key.id))

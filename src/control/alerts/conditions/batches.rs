@@ -20,7 +20,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
         by_parent.entry(&batch.parent).or_default().push(batch);
     }
     for batches in by_parent.values() {
-        if let Some(condition) = condition_of(&failing(batches, now)) {
+        if let Some(condition) = condition_of(state, &failing(batches, now)) {
             found.add(condition);
         }
     }
@@ -53,7 +53,7 @@ fn failing<'a>(batches: &[&'a Batch], now: Timestamp) -> Vec<&'a Batch> {
 }
 
 /// Describes the first batch, and counts the others.
-fn condition_of(failing: &[&Batch]) -> Option<Condition> {
+fn condition_of(state: &State, failing: &[&Batch]) -> Option<Condition> {
     let batch = failing.first()?;
     let failure = batch.last_failure.as_ref()?;
     let namespace = &batch.parent.namespace;
@@ -66,7 +66,7 @@ fn condition_of(failing: &[&Batch]) -> Option<Condition> {
         text = format!("{count} batches have failed runs. In the newest, {text}");
         commands.push(format!("pannier batch list{}", namespace_flag(namespace)));
     }
-    let condition = about_job(ConditionKind::RunFailed, &batch.parent, "has failed runs in a batch", &text, &commands);
+    let condition = about_job(state, ConditionKind::RunFailed, &batch.parent, "has failed runs in a batch", &text, &commands);
     Some(Condition { importance: Importance::Harmless.when(batch.counts.failed == 0), ..condition })
 }
 

@@ -15,7 +15,7 @@ use pannier_model::run::IMAGE_RUNS;
 use pannier_model::{Allocation, DeploymentStatus, Job, JobKey, JobStatus, Task, TaskState, event_kind};
 use pannier_state::State;
 use pannier_state::condition::{ConditionDetails, Example, JobHealth, JobProblem, ProblemKind};
-use pannier_state::explanation::job_command;
+use pannier_state::explanation::{job_command, project_at_sites, status_command};
 use pannier_state::problem_order::needed_groups;
 use pannier_util::clock::Timestamp;
 
@@ -51,8 +51,12 @@ pub(super) fn name_of(key: &JobKey) -> String {
     if &*key.namespace == "default" { key.id.to_string() } else { format!("{} in {}", key.id, key.namespace) }
 }
 
-pub(super) fn about_job(kind: ConditionKind, key: &JobKey, predicate: &str, cause: &str, commands: &[String]) -> Condition {
-    condition(kind, Subject::Job(key.clone()), &key.id, &format!("Job {} {predicate}", name_of(key)), cause, commands)
+pub(super) fn about_job(state: &State, kind: ConditionKind, key: &JobKey, predicate: &str, cause: &str, commands: &[String]) -> Condition {
+    let title = match state.job(key).and_then(|job| project_at_sites(job)) {
+        Some(project) => format!("Project {} {predicate}", name_of(&project)),
+        None => format!("Job {} {predicate}", name_of(key)),
+    };
+    condition(kind, Subject::Job(key.clone()), &key.id, &title, cause, commands)
 }
 
 /// `displaced` are the jobs that lack instances because of dead nodes.
@@ -149,12 +153,12 @@ fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: 
             commands = [of_root.commands.clone(), commands].concat();
         }
         if commands.is_empty() {
-            commands.push(job_command("status", &job.key));
+            commands.push(status_command(job));
         }
         found.add(Condition {
             instance: example.map(|example| (example.allocation, example.task.clone())),
             importance,
-            ..about_job(kind, &subject_of(job), predicate, &text, &commands)
+            ..about_job(state, kind, &subject_of(job), predicate, &text, &commands)
         });
     }
 }
@@ -222,8 +226,11 @@ fn rollback(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
     let failed =
         state.deployments_of_job(&job.key).find(|row| row.status == DeploymentStatus::Failed && row.job.version + 1 == job.version)?;
     let cause = format!("the deployment of {} failed ({})", state.version_name(&job.key, failed.job.version), failed.status_description);
-    let commands = [job_command("status", &job.key)];
-    Some(Condition { since: Some(job.submit_time), ..about_job(ConditionKind::RolledBack, &job.key, "was rolled back", &cause, &commands) })
+    let commands = [status_command(job)];
+    Some(Condition {
+        since: Some(job.submit_time),
+        ..about_job(state, ConditionKind::RolledBack, &job.key, "was rolled back", &cause, &commands)
+    })
 }
 
 /// The `VOLUME` of an image, in a job whose other data has a backup or a standby. It starts no alert, because it may be only a cache.
@@ -244,7 +251,7 @@ fn unprotected_data(state: &State, job: &Job) -> Option<Condition> {
         Vec::from_iter(places).join(", ")
     );
     let commands = ["pannier docs backup".to_owned()];
-    let unprotected = about_job(ConditionKind::DataUnprotected, &job.key, "has data without a backup or standby", &cause, &commands);
+    let unprotected = about_job(state, ConditionKind::DataUnprotected, &job.key, "has data without a backup or standby", &cause, &commands);
     Some(Condition { importance: Harmless, ..unprotected })
 }
 
@@ -265,18 +272,19 @@ fn lost_data(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
         false => format!("{} on {}: {}", row.group, row.node_name, event.message.trim_start_matches("Warning: ")),
     };
     let lost = about_job(
+        state,
         ConditionKind::VolumeUnavailable,
         &job.key,
         if is_lost { "has lost data" } else { "may lack data" },
         &cause,
-        &[job_command("status", &job.key)],
+        &[status_command(job)],
     );
     Some(Condition { since: Some(event.time), ..lost })
 }
 
 pub(super) fn add_images(found: &mut Conditions, state: &State, now: Timestamp) {
     for job in state.sampled_jobs().filter(|job| !job.stop && !job.image_tags.is_empty()) {
-        let commands = [job_command("status", &job.key)];
+        let commands = [status_command(job)];
         let mut available: Vec<String> = Vec::new();
         for (image, tag) in job.followed_images().filter_map(|image| Some((image, job.image_tag(image.name)?))) {
             let newest = format!("{}@{}", tag.name, tag.digest);
@@ -287,13 +295,13 @@ pub(super) fn add_images(found: &mut Conditions, state: &State, now: Timestamp) 
                 // One failed check is no alert. The second one follows after two intervals.
                 let importance = Harmless.when(now.waited_since(*since) < image.settings.interval.saturating_mul(3));
                 let cause = format!("{}: {cause}", tag.name);
-                let failing = about_job(ConditionKind::ImageCheckFailing, &job.key, "cannot check its image", &cause, &commands);
+                let failing = about_job(state, ConditionKind::ImageCheckFailing, &job.key, "cannot check its image", &cause, &commands);
                 found.add(Condition { since: Some(*since), importance, ..failing });
             }
         }
         if !available.is_empty() {
             let cause = format!("to deploy it, name it in the job's file: {}", available.join(", "));
-            found.add(about_job(ConditionKind::ImageAvailable, &job.key, "has a new image", &cause, &commands));
+            found.add(about_job(state, ConditionKind::ImageAvailable, &job.key, "has a new image", &cause, &commands));
         }
     }
 }
@@ -301,8 +309,11 @@ pub(super) fn add_images(found: &mut Conditions, state: &State, now: Timestamp) 
 pub(super) fn add_missed_runs(found: &mut Conditions, state: &State, now: Timestamp) {
     for (job, settled) in state.periodic_jobs() {
         if let Some((at, reason)) = missed_run(state, job, settled, now) {
-            let commands = [job_command("status", &job.key), job_command("periodic force", &job.key)];
-            found.add(Condition { since: Some(at), ..about_job(ConditionKind::RunMissed, &job.key, "missed a run", reason, &commands) });
+            let commands = [status_command(job), job_command("periodic force", &job.key)];
+            found.add(Condition {
+                since: Some(at),
+                ..about_job(state, ConditionKind::RunMissed, &job.key, "missed a run", reason, &commands)
+            });
         }
     }
 }

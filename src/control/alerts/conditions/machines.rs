@@ -97,8 +97,12 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
             None => format!("it was revoked; `pannier node purge {}` removes it", node.id.short()),
         }
     } else if node.is_awaited() {
-        "it has not joined since the recovery. Join it with a new token; if it is lost, fail over or restore its volumes and purge it"
-            .to_owned()
+        let way_back = if state.is_member(node.id) { "It returns by itself when it reaches a server" } else { "Join it with a new token" };
+        let if_lost = match node.site() {
+            Some(site) => format!("run `pannier site replace {}`", quoted(site)),
+            None => "fail over or restore its volumes and purge it".to_owned(),
+        };
+        format!("it has not joined since the recovery. {way_back}; if it is lost, {if_lost}")
     } else {
         format!("its heartbeats are missing; check the machine, its network and its agent{also}")
     };

@@ -64,7 +64,8 @@ fn process_killed(state: &State, job: &Job, now: Timestamp) -> Option<Condition>
         };
         let cause = format!("{}: {}; {advice}", row.group, event.message);
         let commands = [job_command("status -stats", &job.key)];
-        let condition = about_job(ConditionKind::ProcessKilled, &subject_of(job), "lost a process for lack of memory", &cause, &commands);
+        let condition =
+            about_job(state, ConditionKind::ProcessKilled, &subject_of(job), "lost a process for lack of memory", &cause, &commands);
         Some(Condition { instance: Some((row.id, task.clone())), since: Some(event.time), ..condition })
     })
 }

@@ -7,7 +7,7 @@ use pannier_model::condition::{ConditionKind, Subject};
 use pannier_model::fleet::StageState;
 use pannier_model::{DeploymentStatus, Job};
 use pannier_state::State;
-use pannier_state::explanation::{job_command, namespace_flag};
+use pannier_state::explanation::{fleet_command, namespace_flag};
 
 pub(super) fn add_approvals(found: &mut Conditions, state: &State) {
     for job in state.sampled_jobs().filter(|job| !job.stop) {
@@ -26,8 +26,8 @@ pub(super) fn add_approvals(found: &mut Conditions, state: &State) {
             _ => continue,
         };
         let promote = format!("pannier deployment promote{} {}", namespace_flag(&job.key.namespace), deployment.id.short());
-        let commands = [job_command("fleet", &job.key), promote];
-        found.add(about_job(ConditionKind::ApprovalNeeded, &job.key, "waits for an approval", &cause, &commands));
+        let commands = [fleet_command(job), promote];
+        found.add(about_job(state, ConditionKind::ApprovalNeeded, &job.key, "waits for an approval", &cause, &commands));
     }
 }
 

@@ -11,7 +11,7 @@ use pannier_state::explanation::{job_command, namespace_flag};
 pub(super) fn add(found: &mut Conditions, state: &State) {
     for restart in state.objects::<Restart>().filter(|restart| restart.is_running()) {
         if state.job(&restart.job).is_some_and(|job| !job.stop)
-            && let Some(condition) = condition_of(restart)
+            && let Some(condition) = condition_of(state, restart)
         {
             found.add(condition);
         }
@@ -19,7 +19,7 @@ pub(super) fn add(found: &mut Conditions, state: &State) {
 }
 
 /// `None` if the restart goes on without a person. Missing instances and nodes have their own conditions.
-fn condition_of(restart: &Restart) -> Option<Condition> {
+fn condition_of(state: &State, restart: &Restart) -> Option<Condition> {
     let key = &restart.job;
     let wait = restart.wait.as_ref()?;
     let (subject, remedy) = match restart.cause {
@@ -34,7 +34,7 @@ fn condition_of(restart: &Restart) -> Option<Condition> {
         Wait::Failure { failure: Failure::NodeUnreachable, .. } => {
             let cause = format!("{subject} {wait}. It goes on when the node is back; `-continue` goes on despite the failure");
             commands.insert(0, "pannier node status".to_owned());
-            Some(about_job(ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands))
+            Some(about_job(state, ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands))
         }
         Wait::Failure { alloc, failure } => {
             let needs_retry = *failure == Failure::Ended && restart.cause == Cause::Request;
@@ -45,11 +45,11 @@ fn condition_of(restart: &Restart) -> Option<Condition> {
             }
             commands.insert(0, format!("pannier alloc logs{} -stderr {}", namespace_flag(&key.namespace), alloc.short()));
             let task = if let Failure::Crashed(task) = failure { task.clone() } else { "".into() };
-            let halted = about_job(ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands);
+            let halted = about_job(state, ConditionKind::RestartHalted, key, "has a restart that has halted", &cause, &commands);
             Some(Condition { instance: Some((*alloc, task)), ..halted })
         }
         Wait::Approval { .. } | Wait::Confirmation => {
-            Some(about_job(ConditionKind::ApprovalNeeded, key, "waits for an approval", &format!("{subject} {wait}"), &commands))
+            Some(about_job(state, ConditionKind::ApprovalNeeded, key, "waits for an approval", &format!("{subject} {wait}"), &commands))
         }
         Wait::Vacancy { .. }
         | Wait::Observation { .. }

@@ -35,5 +35,5 @@ pub(super) fn condition_of(state: &State, job: &Job) -> Option<Condition> {
             commands.push(state.restart_command(job, allocation));
         }
     }
-    Some(about_job(ConditionKind::NodeReverted, &job.key, "has a variable whose new value failed on some nodes", &cause, &commands))
+    Some(about_job(state, ConditionKind::NodeReverted, &job.key, "has a variable whose new value failed on some nodes", &cause, &commands))
 }

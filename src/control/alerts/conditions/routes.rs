@@ -9,7 +9,7 @@ use pannier_model::ingress::{Ingress, RoutedService};
 use pannier_model::route_failure::RouteFailure;
 use pannier_model::{Job, Node, Text};
 use pannier_state::State;
-use pannier_state::explanation::{job_command, namespace_flag};
+use pannier_state::explanation::{namespace_flag, status_command};
 use pannier_util::clock::Timestamp;
 
 /// From this share of failed requests at one ingress on, in per cent, an alert begins.
@@ -40,13 +40,13 @@ pub(super) fn add(found: &mut Conditions, state: &State, observations: &Observat
                 if !is_served_by_another(state, routed.ingress) {
                     let reason = "this version of the job was made for a handover, and has no route: run `pannier source sync -force` for its \
                                   source";
-                    of_routes.push(unserved(job, routed.ingress, reason));
+                    of_routes.push(unserved(state, job, routed.ingress, reason));
                 }
             } else if !ingresses.iter().any(|node| node.has_listener(listener)) {
                 let reason = format!("no node has an ingress with the listener {:?}; see `pannier docs ingress`", &**listener);
-                of_routes.push(unserved(job, routed.ingress, &reason));
+                of_routes.push(unserved(state, job, routed.ingress, &reason));
             } else if let Some(reason) = problems.get(id.as_str()) {
-                of_routes.push(unserved(job, routed.ingress, reason));
+                of_routes.push(unserved(state, job, routed.ingress, reason));
             } else if let Some(condition) = failures.get(id.as_str()).and_then(|reports| failing(&causes, state, job, routed, reports, now))
             {
                 of_routes.push(condition);
@@ -71,9 +71,9 @@ fn address(block: &Ingress) -> String {
     }
 }
 
-fn unserved(job: &Job, block: &Ingress, reason: &str) -> Condition {
+fn unserved(state: &State, job: &Job, block: &Ingress, reason: &str) -> Condition {
     let predicate = format!("is not served at {}", address(block));
-    about_job(ConditionKind::RouteFailing, &job.key, &predicate, reason, &[job_command("status", &job.key)])
+    about_job(state, ConditionKind::RouteFailing, &job.key, &predicate, reason, &[status_command(job)])
 }
 
 fn is_serious(failure: &RouteFailure) -> bool {
@@ -92,7 +92,7 @@ fn failing(
 ) -> Option<Condition> {
     let (node, worst) = reports.iter().max_by_key(|(_, failure)| (is_serious(failure), failure.failures))?;
     let mut cause = format!("{} of the last {} failed on node {}: {}", worst.failures, worst.requests, node.name, worst.reason);
-    let mut commands = vec![job_command("status", &job.key)];
+    let mut commands = vec![status_command(job)];
     let instance = worst.allocation.and_then(|id| state.allocation(id)).filter(|row| row.job.key == job.key);
     if let Some(row) = instance {
         cause += &format!(" (allocation {} on node {})", row.id.short(), row.node_name);
@@ -109,7 +109,7 @@ fn failing(
     Some(Condition {
         instance: instance.map(|row| (row.id, Text::default())),
         importance: Importance::Harmless.when(!is_serious(worst)),
-        ..about_job(ConditionKind::RouteFailing, &job.key, &predicate, &cause, &commands)
+        ..about_job(state, ConditionKind::RouteFailing, &job.key, &predicate, &cause, &commands)
     })
 }
 

@@ -10,7 +10,7 @@ use pannier_model::condition::ConditionKind;
 use pannier_model::node_revert::{short_list, site_and_name};
 use pannier_model::{DeploymentStatus, Job};
 use pannier_state::State;
-use pannier_state::explanation::job_command;
+use pannier_state::explanation::{command_for, fleet_command};
 use pannier_util::clock::Timestamp;
 
 /// Every window opens within this time.
@@ -19,8 +19,13 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
     for job in state.sampled_jobs().filter(|job| !job.stop) {
         if let Some(cause) = state.describe_reverted_nodes(job) {
-            let commands = [job_command("fleet", &job.key), job_command("retry", &job.key)];
-            found.add(about_job(ConditionKind::NodeReverted, &job.key, "has a version that failed on some nodes", &cause, &commands));
+            let commands = [fleet_command(job), command_for("retry", job)];
+            let predicate = if job.is_project_at_sites() {
+                "has a release that failed at some sites"
+            } else {
+                "has a version that failed on some nodes"
+            };
+            found.add(about_job(state, ConditionKind::NodeReverted, &job.key, predicate, &cause, &commands));
         } else if let Some(condition) = super::reverted_settings::condition_of(state, job) {
             found.add(condition);
         }
@@ -30,8 +35,8 @@ pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {
                 "a deployment has not reached {} for a week. A node must be on and connected during a window; otherwise change the windows",
                 short_list(late)
             );
-            let commands = [job_command("fleet", &job.key)];
-            found.add(about_job(ConditionKind::WindowsMissed, &job.key, "has nodes that miss their windows", &cause, &commands));
+            let commands = [fleet_command(job)];
+            found.add(about_job(state, ConditionKind::WindowsMissed, &job.key, "has nodes that miss their windows", &cause, &commands));
         }
     }
 }

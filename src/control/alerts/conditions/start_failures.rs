@@ -39,5 +39,5 @@ fn condition_of(state: &State, work: &Work, now: Timestamp) -> Option<Condition>
         format!("pannier alloc status{} {}", namespace_flag(&work.parent.namespace), starts.last_allocation.short()),
         format!("pannier node status {}", node.id.short()),
     ];
-    Some(about_job(ConditionKind::StartsFailing, &work.parent, &predicate, &cause, &commands))
+    Some(about_job(state, ConditionKind::StartsFailing, &work.parent, &predicate, &cause, &commands))
 }

@@ -79,7 +79,10 @@ impl<'a> SitesRelease<'a> {
         }
         let rollout = self.current.rollout().filter(|rollout| rollout.status.is_active())?;
         if rollout.status == DeploymentStatus::Running && rollout.stage == Some(StageState::WaitingForWindow) {
-            return Some(format!("{}; `pannier deployment skip-windows {}` ends that wait", rollout.description, rollout.short_id).into());
+            return Some(
+                format!("{}; `pannier deployment skip-windows {}` ends that wait at all sites", rollout.description, rollout.short_id)
+                    .into(),
+            );
         }
         let waits = rollout.status == DeploymentStatus::Paused || rollout.stage.is_some_and(StageState::is_waiting);
         waits.then(|| rollout.description.clone())
@@ -91,9 +94,8 @@ pub fn wait_for_sites(deployed: &Deployed, release: &ProjectRelease) -> Option<S
     if !release.phase.is_open() {
         return None;
     }
-    let sites = SitesRelease::of(deployed, release)?;
-    let reason = sites.wait()?;
-    Some(format!("{reason}. The cluster goes on with the release; `pannier job fleet {}` shows the sites.", sites.current.job.key.id))
+    let reason = SitesRelease::of(deployed, release)?.wait()?;
+    Some(format!("{reason}. The cluster goes on with the release; `pannier site list` shows the sites."))
 }
 
 /// Whether the release of this version was cancelled without a rollback. No further site may get the version then.

@@ -260,7 +260,11 @@ impl Analysis<'_> {
             | UnmetRequirement::HostNetwork(_) => {
                 let wanted = self.queued.min(nodes);
                 let verb = if nodes == 1 { "lacks" } else { "lack" };
-                format!("{wanted} more {} with {lack} ({nodes} {verb} nothing else)", plural(wanted, "node"))
+                if self.is_for_each_node() {
+                    format!("{lack} on the {} that {verb} nothing else", plural(nodes, "node"))
+                } else {
+                    format!("{wanted} more {} with {lack} ({nodes} {verb} nothing else)", plural(wanted, "node"))
+                }
             }
             UnmetRequirement::ClusterNetwork => format!("fix what `pannier network status` says about the nodes: {would_do}"),
             UnmetRequirement::PortOfIngress(port) if self.is_of_compose() => {
@@ -290,6 +294,11 @@ impl Analysis<'_> {
                 format!("without the constraint `{lack}`: {would_do}")
             }
         })
+    }
+
+    /// Such an instance belongs to its node, so a further node does not help it.
+    fn is_for_each_node(&self) -> bool {
+        matches!(self.request.job.job_type, pannier_model::JobType::System | pannier_model::JobType::SysBatch)
     }
 
     fn is_of_compose(&self) -> bool {
@@ -359,6 +368,7 @@ impl Analysis<'_> {
         let needs_neighbour = self.request.profile.requirements.nearby().iter().any(|check| !check.holds_with(0));
         let has_data = self.request.volumes.is_some_and(|volumes| volumes.bound_volumes().next().is_some());
         !needs_neighbour
+            && !self.is_for_each_node()
             && !has_data
             && self.request.same_node.is_none()
             && !self.is_spread_out

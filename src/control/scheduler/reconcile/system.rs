@@ -130,7 +130,7 @@ fn gate(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Gate {
 
 /// An instance in the version that the node may run. `None` if that version lacks the group.
 fn new_instance(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Option<Instance> {
-    let spec = context.node(node).and_then(|node| context.versions.older_on(&node));
+    let spec = context.node(node).and_then(|node| context.versions.older_for(&node, group));
     let spec = spec.or_else(|| context.node_steps?.version_while_queued(group, node));
     let is_missing = |older| context.view.job_spec(older).is_none_or(|job| job.group(&group.name).is_none_or(|group| group.count == 0));
     (!spec.as_ref().is_some_and(is_missing)).then(|| Instance { only_on: Some(node), spec, ..Instance::new(INDEX) })

@@ -253,22 +253,30 @@ impl Release<'_> {
         }
         let Some(health) = row.deployment_health.as_ref().filter(|health| health.healthy == Some(true)) else {
             let has_failed = row.health() == Some(false) || row.has_failed();
-            return has_failed.then(|| format!("allocation {} did not become healthy", row.id.short()).into());
+            return has_failed.then(|| self.describe(row, "did not become healthy"));
         };
         let is_observed = stage == self.progress.stage as usize && !stages[stage].observe.is_zero();
         let mut events = row.task_states.values().flat_map(|task| &task.events).filter(|event| event.time > health.timestamp);
         let has_crashed = row.has_failed()
             || events.any(|event| *event.kind == *RESTARTING && event.details.get(FAILURES_DETAIL).is_some_and(|count| **count != *"0"));
-        (is_observed && has_crashed).then(|| format!("allocation {} failed while its stage was observed", row.id.short()).into())
+        (is_observed && has_crashed).then(|| self.describe(row, "failed while its stage was observed"))
+    }
+
+    /// Says what an instance has done, with the cause that its node has reported.
+    fn describe(&self, row: &Allocation, predicate: &str) -> Text {
+        let subject = match self.job.project() {
+            Some(_) => format!("service {}", row.group),
+            None => format!("allocation {}", row.id.short()),
+        };
+        let cause = self.view.failure_cause(row).map(|cause| format!(" ({cause})")).unwrap_or_default();
+        format!("{subject} {predicate}{cause}").into()
     }
 
     fn state_of_updated(&self, row: &Allocation, works: bool, stage: usize, stages: &[Stage]) -> InstanceState {
         let is_own = row.deployment == Some(self.id);
         match self.failure(row, stage, stages) {
             Some(cause) if is_own || !works => InstanceState::Failed(cause),
-            _ if row.is_client_terminal() || row.is_retrying() => {
-                InstanceState::Failed(format!("allocation {} has failed", row.id.short()).into())
-            }
+            _ if row.is_client_terminal() || row.is_retrying() => InstanceState::Failed(self.describe(row, "has failed")),
             _ if row.job != self.job.reference() || (is_own && row.health().is_none()) => InstanceState::Starting,
             _ if self.job.is_step_per_node(&row.group) => InstanceState::Starting,
             _ => InstanceState::Updated,
@@ -299,8 +307,8 @@ impl Release<'_> {
         }
         // Neither an instance that has failed for good nor one of the version that an automatic revert takes back needs to wait.
         let is_reverted = is_automatic_revert(self.job) && self.view.job_spec(&row.job).is_some_and(|version| !version.stable);
-        let windows =
-            if self.progress.skips_windows || row.is_client_terminal() || row.is_retrying() || is_reverted { &[] } else { windows };
+        let is_urgent = self.progress.skips_windows || self.view.is_urgent_at(node, &self.job.reference());
+        let windows = if is_urgent || row.is_client_terminal() || row.is_retrying() || is_reverted { &[] } else { windows };
         let opening = match next_opening(windows, node, self.now) {
             Ok(opening) => opening,
             Err(error) => return InstanceState::Skipped(SkipReason::Window(error)),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::survey::{FleetInstance, InstanceState, Survey};
 use pannier_model::deployment::description;
 use pannier_model::fleet::StageState;
+use pannier_model::node_revert::site_and_name;
 use pannier_model::stage_verdict::{StageCount, StageWait};
 use pannier_model::{AllocId, NodeId};
 use pannier_util::clock::Timestamp;
@@ -115,7 +116,7 @@ impl Survey {
             }
             let (node, cause) = failed.first()?;
             let others = if failed.len() > 1 { format!(" and {} more", failed.len() - 1) } else { String::new() };
-            Some(format!("{} {:?} on node {}{others}: {cause}", description::STAGE_FAILED, stage.name, node.name))
+            Some(format!("{} {:?} on {}{others}: {cause}", description::STAGE_FAILED, stage.name, site_and_name(node)))
         })
     }
 }

@@ -128,7 +128,7 @@ fn list(state: &State, nodes: &[NodeId]) -> String {
     nodes.iter().map(|id| name_of(state, *id)).collect::<Vec<_>>().join(", ")
 }
 
-/// The row that starts the replacement. An old box that still works goes on until its volumes have left.
+/// The row that starts the replacement. The old box goes on until its volumes have left, also if it is offline now.
 pub(super) fn start(state: &State, site: &Site, plan: &ReplacementPlan, consent: Consent, now: Timestamp) -> Result<Site, Refusal> {
     let mut from_backups = BTreeSet::<VolumeId>::new();
     let mut given_up = BTreeSet::<VolumeId>::new();
@@ -151,8 +151,5 @@ pub(super) fn start(state: &State, site: &Site, plan: &ReplacementPlan, consent:
     let replacement = Replacement { new: plan.new, from_backups, given_up, displaced, was_assigned, ..Replacement::new(plan.old, now) };
     let mut next = Site { replacement: Some(replacement), ..site.clone() };
     next.waiting.extend(plan.new);
-    if plan.retires_old && !state.is_box_ready(plan.old) {
-        next.retire(plan.old, now);
-    }
     Ok(next)
 }

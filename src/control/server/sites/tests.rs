@@ -213,13 +213,13 @@ fn a_planned_replacement_waits_for_the_old_box_and_retires_it_last() {
 }
 
 #[test]
-fn a_cancelled_replacement_gives_the_old_box_its_assignment_back() {
+fn an_offline_box_stays_in_service_until_its_successor_is_there() {
     let mut shop = Shop::new();
     shop.0.must(Command::ChangeSecurity { change: SecurityChange::SetNodeSite(OLD, Some("shop".into())) });
     shop.lose(OLD);
     shop.replace(Boxes::default(), Consent { empty: true, ..Consent::default() }).unwrap();
     assert_eq!(shop.advance(), Some(Step::Wait));
-    assert!(shop.0.security().sites.nodes.is_empty());
+    assert!(!shop.0.is_retired(OLD), "it may be selling without its link, and has no successor yet");
     assert!(shop.0.obstacle_to_assignment(OLD, "shop").unwrap().contains("-cancel"));
     shop.write(requests::cancel(&shop.0, &shop.site(), NOW).unwrap());
     assert!(!shop.0.is_retired(OLD) && shop.0.security().sites.nodes.contains_key(&OLD));

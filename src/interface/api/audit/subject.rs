@@ -68,7 +68,7 @@ impl Sensitivity {
             (Verb::Put, LogManage) if route.template == "/v1/client/results" => Some(Self::Read),
             (Verb::Put, VolumeMigrate) => Some(Self::Read),
             // Nomad's clients use GET for these.
-            (Verb::Get, AllocExec | NodeWrite) => Some(Self::Change),
+            (Verb::Get, AllocExec | NodeExec | NodeWrite) => Some(Self::Change),
             (Verb::Get, VariablesRead | SnapshotSave | ReadFs | AllocMigrate | VolumeMigrate | HostVolumeWrite) => Some(Self::Read),
             (Verb::Get, _) | (_, PlanJob | ImageCopy | LogCopy) => None,
             _ if route.template == crate::projects::RELEASES && is_dry_run() => None,

@@ -90,7 +90,8 @@ pub async fn promote(call: Call) -> HandlerResult {
 }
 
 pub async fn skip_windows(call: Call) -> HandlerResult {
-    let change = call.api.server.submit(SkipWindows { id: call.id(NOT_FOUND)? }).await?;
+    let site = call.parameters.get(1).map(|name| name.as_str().into());
+    let change = call.api.server.submit(SkipWindows { id: call.id(NOT_FOUND)?, site }).await?;
     changed(&call, &change)
 }
 

@@ -11,6 +11,7 @@ routes! {
     Put "/v1/deployment/pause/{id}" PauseDeployment(Deployment) Leader (DeploymentPauseRequest) -> DeploymentUpdateResponse = deployments::pause => "Pause or resume a deployment";
     Put "/v1/deployment/promote/{id}" PromoteDeployment(Deployment) Leader (DeploymentPromoteRequest) -> DeploymentUpdateResponse = deployments::promote => "Promote the canaries of a deployment, or start its next stage";
     Put "/v1/deployment/skip-windows/{id}" PromoteDeployment(Deployment) Leader -> DeploymentUpdateResponse = deployments::skip_windows => "Let an urgent deployment pass over its windows";
+    Put "/v1/deployment/skip-windows/{id}/{site}" PromoteDeployment(Deployment) Leader -> DeploymentUpdateResponse = deployments::skip_windows => "Let a deployment pass over the windows of one site";
     Put "/v1/deployment/weight/{id}" PromoteDeployment(Deployment) Leader (DeploymentWeightRequest) -> DeploymentUpdateResponse = deployments::set_weight => "Set the percentage of requests that the canaries of a deployment get";
     Put "/v1/deployment/allocation-health/{id}" SetAllocHealthDeployment(Deployment) Leader (DeploymentAllocHealthRequest) -> DeploymentUpdateResponse = deployments::set_health => "Mark allocations of a deployment as healthy or unhealthy";
     Put "/v1/deployment/unblock/{id}" UnblockDeployment(Deployment) Leader deployments::unblock => "Rejected: only deployments in several regions can be unblocked";

@@ -88,6 +88,11 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Runs a command inside a running task.
     fn exec(&self, request: ExecRequest, inputs: ExecInputs) -> BoxFuture<'_, Result<ExecOutputs, NodeError>>;
 
+    /// Runs a command on the machine, if the node allows that. Without a command, it runs a login shell.
+    fn exec_on_node(&self, _command: Option<Vec<String>>, _has_terminal: bool, _inputs: ExecInputs) -> Result<ExecOutputs, NodeError> {
+        Err(NodeError::Invalid("this node runs no commands".to_owned()))
+    }
+
     /// Usage of the allocation, or of one of its tasks.
     fn alloc_stats(&self, alloc: AllocId, task: Option<String>) -> BoxFuture<'_, Result<AllocResourceUsage, NodeError>>;
 

@@ -9,9 +9,10 @@ use crate::sites::health;
 use crate::transfers;
 use pannier_model::{Deployment, DeploymentStatus, Job, JobKey, NodeId};
 use pannier_scheduler::{FleetInstance, InstanceState, Survey};
-use pannier_state::explanation::{job_command, namespace_flag};
+use pannier_state::explanation::{namespace_flag, status_command};
 use pannier_state::{State, Table};
 use pannier_util::clock::Timestamp;
+use pannier_util::shell::quoted;
 use pannier_wire::types::fleet::{FleetNode, JobFleet};
 use pannier_wire::types::site::SiteHealth;
 
@@ -69,12 +70,16 @@ pub(crate) fn outdated_nodes(state: &State, job: &Job, survey: &Survey) -> Vec<F
 fn with_next_step(state: &State, job: &Job, row: &FleetInstance, usual: FleetNode) -> FleetNode {
     let latest = state.latest_deployment(&job.key).filter(|deployment| deployment.job == job.reference());
     let Some(deployment) = latest else { return usual };
-    if let Some((name, detail)) = halted(&row.state, deployment) {
+    if let Some((name, detail)) = halted(job, &row.state, deployment) {
         return FleetNode { state: name.to_owned(), detail, until: None, ..usual };
     }
     if deployment.status == DeploymentStatus::Running && matches!(row.state, InstanceState::WaitingForWindow(_)) {
         let namespace = namespace_flag(&job.key.namespace);
-        let detail = format!("to update now: pannier deployment skip-windows{namespace} {}", deployment.id.short());
+        let id = deployment.id.short();
+        let detail = match row.node.site() {
+            Some(site) => format!("to update now: pannier deployment skip-windows{namespace} -site {} {id}", quoted(site)),
+            None => format!("to update all nodes now: pannier deployment skip-windows{namespace} {id}"),
+        };
         return FleetNode { detail, ..usual };
     }
     usual
@@ -106,17 +111,18 @@ fn urgency(state: &InstanceState) -> u8 {
 }
 
 /// The state and its detail for an instance whose turn does not come, because the release is paused or has failed.
-fn halted(state: &InstanceState, deployment: &Deployment) -> Option<(&'static str, String)> {
+fn halted(job: &Job, state: &InstanceState, deployment: &Deployment) -> Option<(&'static str, String)> {
     use InstanceState::{Downloading, Next, WaitingForSite, WaitingForStage, WaitingForWindow};
     if !matches!(state, Next | Downloading | WaitingForSite | WaitingForStage | WaitingForWindow(_)) {
         return None;
     }
     let key = &deployment.job.key;
     match deployment.status {
-        DeploymentStatus::Paused => {
-            Some(("paused", format!("to go on: pannier deployment resume{} {}", namespace_flag(&key.namespace), deployment.id.short())))
-        }
-        DeploymentStatus::Failed => Some(("skipped", format!("the deployment has failed: {}", job_command("status", key)))),
+        DeploymentStatus::Paused => Some((
+            "paused",
+            format!("to go on everywhere: pannier deployment resume{} {}", namespace_flag(&key.namespace), deployment.id.short()),
+        )),
+        DeploymentStatus::Failed => Some(("skipped", format!("the deployment has failed: {}", status_command(job)))),
         _ => None,
     }
 }

@@ -1,16 +1,16 @@
-//! `/v1/client/allocation/:id/exec`: runs a command inside a task. The messages are lines in the bodies of request and response. Clients
-//! use a WebSocket instead, see [`crate::exec_socket`].
+//! Runs a command inside a task or on a node. The messages are lines in the bodies of request and response. Clients use a WebSocket
+//! instead, see [`crate::exec_socket`].
 
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse as _;
+use axum::response::{IntoResponse as _, Response};
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
-use super::{named, node_of_allocation};
+use super::{asked_node, named, node_of_allocation};
 use crate::call::{Call, HandlerResult};
 use crate::exec_socket::MAX_MESSAGE;
 use crate::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeApi, NodeError};
@@ -29,15 +29,28 @@ pub async fn not_a_socket(_: Call) -> HandlerResult {
 
 /// `task`, `command` (a list in JSON), `tty`.
 pub async fn exec(call: Call) -> HandlerResult {
+    let command = command_of(&call)?;
+    let task = named(call.query.get("task"));
+    let (alloc, node) = node_of_allocation(&call).await?;
+    run(call, &*node, alloc, task, command).await
+}
+
+/// `node_id`, `command` (a list in JSON; by default a login shell), `tty`.
+pub async fn on_node(mut call: Call) -> HandlerResult {
+    let command = if call.query.get("command").is_some() { Some(command_of(&call)?) } else { None };
+    let has_terminal = call.query.flag("tty", false)?;
+    let outputs = asked_node(&call)?.exec_on_node(command, has_terminal, take_inputs(&mut call))?;
+    Ok(respond(call, outputs))
+}
+
+fn command_of(call: &Call) -> Result<Vec<String>, ApiError> {
     let command = call.query.get("command").unwrap_or_default();
     let command: Vec<String> =
         serde_json::from_str(command).map_err(|_| ApiError::bad_request("command must be a list of strings in JSON"))?;
     if command.first().is_none_or(String::is_empty) {
         return Err(ApiError::bad_request("command is not present"));
     }
-    let task = named(call.query.get("task"));
-    let (alloc, node) = node_of_allocation(&call).await?;
-    run(call, &*node, alloc, task, command).await
+    Ok(command)
 }
 
 /// `action`, `allocID`, `group`, `task`, `tty`: runs an action of a job on this node. Requests for other nodes were forwarded before.
@@ -75,9 +88,16 @@ async fn run(mut call: Call, node: &dyn NodeApi, alloc: AllocId, task: Option<St
         )?;
     }
     let has_terminal = call.query.flag("tty", false)?;
-    let inputs = inputs(std::mem::take(call.stream.get_mut().unwrap_or_else(PoisonError::into_inner)));
-    let outputs = node.exec(ExecRequest { alloc, task, command, has_terminal }, inputs).await?;
-    Ok(([(CONTENT_TYPE, "application/x-ndjson")], lines(call.api, outputs)).into_response())
+    let outputs = node.exec(ExecRequest { alloc, task, command, has_terminal }, take_inputs(&mut call)).await?;
+    Ok(respond(call, outputs))
+}
+
+fn take_inputs(call: &mut Call) -> ExecInputs {
+    inputs(std::mem::take(call.stream.get_mut().unwrap_or_else(PoisonError::into_inner)))
+}
+
+fn respond(call: Call, outputs: ExecOutputs) -> Response {
+    ([(CONTENT_TYPE, "application/x-ndjson")], lines(call.api, outputs)).into_response()
 }
 
 /// Parses the lines of a body. The stream ends at the first invalid line.

@@ -20,6 +20,8 @@ routes! {
     Put "/v1/client/images/prune" NodeWrite Node [node_id] -> ImagePruneResponse = node_requests::images::prune => "Remove the images that no task uses";
     Get "/v1/client/stats" NodeRead Node [node_id] -> HostStats = node_requests::node_stats => "Usage of a node";
     Get "/v1/client/disks" NodeRead Node [node_id] -> Vec<NodeDisk> = node_requests::disks => "What the disks of a node hold, by kind";
+    Get "/v1/client/exec" NodeExec Node [node_id command tty] node_requests::exec::not_a_socket => "Run a command on a node that allows it, over a WebSocket";
+    Put "/v1/client/exec" NodeExec Node + Session [node_id command tty] (Optional<Binary>) -> Binary = node_requests::exec::on_node => "The same, with the messages as lines of the request and response bodies";
     Get "/v1/client/allocation/{id}/stats" ReadJob(Allocation) Node [task] -> AllocResourceUsage = node_requests::allocation_stats => "Usage of an allocation";
     Get "/v1/client/allocation/{id}/checks" ReadJob(Allocation) Node -> std::collections::BTreeMap<String, CheckResult> = node_requests::checks => "Read the results of an allocation's health checks";
     Get "/v1/client/allocation/{id}/refused-ports" AllocLifecycle(Allocation) Node -> Vec<u16> = node_requests::refused_ports => "List the ports of an allocation's routes that refuse TCP connections";

@@ -1,5 +1,6 @@
 //! Nodes, as rows of a list and with all fields.
 
+use pannier_model::node::{MAC_ADDRESS, SERIAL_NUMBER};
 use pannier_model::security::Identity;
 use pannier_state::State;
 use pannier_util::version::NOMAD_VERSION;
@@ -40,6 +41,8 @@ pub fn stub(state: &State, node: &pannier_model::Node, fields: StubFields) -> No
         reserved_resources: fields.resources.then(|| (&node.resources).into()),
         last_drain: node.latest_drain().map(Into::into),
         site: node.site().unwrap_or_default().to_owned(),
+        mac_address: node.attributes.get(MAC_ADDRESS).map(ToString::to_string).unwrap_or_default(),
+        serial_number: node.attributes.get(SERIAL_NUMBER).map(ToString::to_string).unwrap_or_default(),
         allocated: Some(allocated(state, node)),
         create_index: node.create_index,
         modify_index: node.modify_index,

@@ -74,7 +74,10 @@ fn staging(call: &Call, state: &State, job: &str) -> Result<Arc<Staging>, ApiErr
     if job.is_empty() {
         return Ok(Arc::default());
     }
-    let key = JobKey::new(call.one_namespace()?, job);
+    let namespace = call.one_namespace()?;
+    // The name of a project with `sites` stands for its job.
+    let mut keys = pannier_model::project::job_ids(job).into_iter().map(|id| JobKey::new(namespace.clone(), id));
+    let key = keys.find(|key| state.job(key).is_some()).unwrap_or_else(|| JobKey::new(namespace.clone(), job));
     call.require(Capability::ReadJob, Resource::Job(&key))?;
     let unknown =
         || ApiError::bad_request(format!("there is no job {job:?} in the namespace {:?}; `pannier job status` lists them", key.namespace));

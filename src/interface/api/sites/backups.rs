@@ -2,10 +2,10 @@
 
 use pannier_model::volume::Volume;
 use pannier_model::volume_backup::{BackupSubject, Backups};
-use pannier_state::State;
+use pannier_state::{FinalBackup, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::{namespace_flag, quoted};
-use pannier_wire::types::site::{BackupState, SiteHealth, SiteProblem, SiteVolume};
+use pannier_wire::types::site::{BackupState, FinalBackupState, SiteHealth, SiteProblem, SiteVolume};
 
 /// The site that owns the volume. One without an owner belongs to the site of its node, unless that node is retired.
 pub fn site_of_volume<'a>(state: &'a State, volume: &'a Volume) -> Option<&'a str> {
@@ -47,5 +47,28 @@ pub(super) fn describe(state: &State, volume: &Volume) -> SiteVolume {
         node_id: volume.node.to_string(),
         backup_state,
         last_backup: time.map(Timestamp::rfc3339),
+        final_backup: final_backup(state, volume),
     }
+}
+
+fn final_backup(state: &State, volume: &Volume) -> Option<FinalBackupState> {
+    Some(match state.final_backup(volume)? {
+        FinalBackup::Saved => FinalBackupState::Saved,
+        _ if state.are_backups_paused() => FinalBackupState::Postponed,
+        FinalBackup::AwaitsBox => FinalBackupState::Postponed,
+        FinalBackup::Failed if volume.operation.is_none() => FinalBackupState::Failed,
+        FinalBackup::AwaitsStop | FinalBackup::Due | FinalBackup::Failed => FinalBackupState::Running,
+    })
+}
+
+/// A closed site has a problem for as long as its backups lack the last writes.
+pub(super) fn problem_of_closed_site(state: &State, site: &str, volume: &Volume) -> Option<SiteProblem> {
+    let (reason, command) = match final_backup(state, volume)? {
+        FinalBackupState::Saved | FinalBackupState::Running => return None,
+        FinalBackupState::Failed => return problem(state, site, volume),
+        FinalBackupState::Postponed if state.are_backups_paused() => ("the backups are paused", "pannier operator resume".to_owned()),
+        FinalBackupState::Postponed => ("its box is offline", format!("pannier node status {}", volume.node.short())),
+    };
+    let message = format!("{} has no last backup yet, because {reason}", volume.name);
+    Some(SiteProblem { health: SiteHealth::Warning, message, command })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::VisibleState;
 use pannier_model::node_revert::NodeRevert;
 use pannier_model::{Job, JobKey, JobRef, NodeId};
-use pannier_state::explanation::job_command;
+use pannier_state::explanation::command_for;
 use pannier_wire::types::site::{SiteHealth, SiteProblem, SiteRelease};
 
 #[derive(Default)]
@@ -40,8 +40,10 @@ impl Releases {
         let revert = reverts.get(&node)?;
         let failed = view.version_name(&job.key, revert.failed.version);
         let restored = view.content_name(&job.key, revert.restored.version);
-        let message = format!("{failed} of {} has failed, and the box went back to {restored}", job.project().unwrap_or(&job.key.id));
-        Some(SiteProblem { health: SiteHealth::Warning, message, command: job_command("retry", &job.key) })
+        let cause = view.unfiltered().revert_cause(node, revert).map(|cause| format!(": {cause}")).unwrap_or_default();
+        let name = job.project().unwrap_or(&job.key.id);
+        let message = format!("{failed} of {name} has failed, and the box went back to {restored}{cause}");
+        Some(SiteProblem { health: SiteHealth::Warning, message, command: command_for("retry", job) })
     }
 }
 

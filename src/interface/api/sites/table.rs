@@ -14,7 +14,7 @@ use pannier_model::{Allocation, Job, JobKey, JobRef, Node, NodeId, NodeStatus};
 use pannier_rpc::restart_turn::{GIVEN_UP_DETAIL, REASON_DETAIL};
 use pannier_scheduler::is_instance;
 use pannier_state::RevertedSetting;
-use pannier_state::explanation::job_command;
+use pannier_state::explanation::status_command;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::fleet::Transfer;
@@ -148,8 +148,10 @@ impl<'a> Describer<'a> {
                 last_contact = last_contact.max(heard_at);
                 self.add_instances(node, box_state, &mut findings);
             }
-            if !is_being_replaced {
+            if !is_being_replaced || box_state != BoxState::WaitingForData {
                 findings.problems.extend(problem_of_box(name, node, box_state, is_connected));
+            }
+            if !is_being_replaced {
                 findings.problems.extend(self.missing_assignment(name, node, box_state));
             }
             boxes.push(SiteBox {
@@ -170,7 +172,7 @@ impl<'a> Describer<'a> {
         problems.extend(members.volumes.iter().filter_map(|volume| backups::problem(state, name, volume)));
         let is_closed = !is_connected && state.is_site_closed(name);
         if is_closed {
-            problems.clear();
+            problems = members.volumes.iter().filter_map(|volume| backups::problem_of_closed_site(state, name, volume)).collect();
         }
         problems.sort_by_key(|problem| problem.health);
         let of_instances = health.unwrap_or(if is_connected { SiteHealth::Idle } else { SiteHealth::Unknown });
@@ -305,7 +307,7 @@ fn missing_services(own: &Job, job: &Job, rows: &[&Allocation]) -> Vec<SiteProbl
         .map(|group| SiteProblem {
             health: SiteHealth::Warning,
             message: format!("{} has no container", health::subject(job, &group.name)),
-            command: job_command("status", &job.key),
+            command: status_command(job),
         })
         .collect()
 }

@@ -25,6 +25,7 @@ const WRITES_WITHOUT_BODY: &[&str] = &[
     "/v1/client/images/prune",
     "/v1/deployment/fail/{id}",
     "/v1/deployment/skip-windows/{id}",
+    "/v1/deployment/skip-windows/{id}/{site}",
     "/v1/deployment/unblock/{id}",
     "/v1/ingress/addresses/resume",
     "/v1/ingress/retry/{host}",
@@ -55,7 +56,7 @@ const WRITES_WITHOUT_BODY: &[&str] = &[
 
 /// These routes open a WebSocket, or are writes that Nomad's clients send as GET.
 const READS_WITHOUT_BODY: &[&str] =
-    &["/v1/client/allocation/{id}/exec", "/v1/client/allocation/{id}/gc", "/v1/client/gc", "/v1/job/{*id}/action"];
+    &["/v1/client/allocation/{id}/exec", "/v1/client/allocation/{id}/gc", "/v1/client/exec", "/v1/client/gc", "/v1/job/{*id}/action"];
 
 fn assert_listed(listed: &[&str], selects: impl Fn(&Route) -> bool) {
     let listed: BTreeSet<&str> = listed.iter().copied().collect();

@@ -38,7 +38,7 @@ fn check_unused(state: &State, volume: &Volume, force: bool) -> Result<(), Strin
     if let Some(operation) = volume.operation {
         return Err(format!("a {} of the volume is in progress: wait for its end", operation.name()));
     }
-    let is_node_ready = state.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready);
+    let is_node_ready = state.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready && !node.is_awaited());
     if let Some(user) = state.volume_users(volume).first().filter(|_| is_node_ready || !force) {
         let way_out = match (is_node_ready, user.is_terminal()) {
             (true, true) => "it is stopping; wait for its end".to_owned(),

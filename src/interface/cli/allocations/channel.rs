@@ -113,6 +113,7 @@ fn verdict(exit_code: i32, errors: &str) -> anyhow::Result<()> {
 struct ChannelWriter(mpsc::Sender<Bytes>);
 
 impl Write for ChannelWriter {
+    #[expect(clippy::disallowed_methods, reason = "its users run in `spawn_blocking`")]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = &bytes[..bytes.len().min(PIECE)];
         self.0.blocking_send(Bytes::copy_from_slice(piece)).map_err(|_| io::ErrorKind::BrokenPipe)?;
@@ -137,6 +138,7 @@ impl ChannelReader {
 }
 
 impl Read for ChannelReader {
+    #[expect(clippy::disallowed_methods, reason = "its users run in `spawn_blocking`")]
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
             let Some(piece) = self.channel.blocking_recv() else { return Ok(0) };

@@ -45,15 +45,8 @@ pub struct ExecArgs {
     /// The task, which may be left out when there is only one
     #[arg(long, value_name = "TASK")]
     task: Option<String>,
-    /// Pass standard input to the program; the default
-    #[arg(short = 'i', value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = ArgAction::Set, value_parser = switch)]
-    interactive: Option<bool>,
-    /// Allocate a terminal for the program; the default in a terminal
-    #[arg(short = 't', value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = ArgAction::Set, value_parser = switch)]
-    tty: Option<bool>,
-    /// Escape character: with a dot after it, at the beginning of a line, it ends the session; `none` disables this
-    #[arg(short = 'e', value_name = "CHARACTER", default_value = "~")]
-    escape: String,
+    #[command(flatten)]
+    terminal: TerminalFlags,
     /// Use one of the running allocations of a job: the argument is the job's id
     #[arg(long)]
     job: bool,
@@ -64,6 +57,45 @@ pub struct ExecArgs {
     place: Place,
     #[command(flatten)]
     connection: Connection,
+}
+
+#[derive(Args)]
+pub struct TerminalFlags {
+    /// Pass standard input to the program; the default
+    #[arg(short = 'i', value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = ArgAction::Set, value_parser = switch)]
+    interactive: Option<bool>,
+    /// Allocate a terminal for the program; the default in a terminal
+    #[arg(short = 't', value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = ArgAction::Set, value_parser = switch)]
+    tty: Option<bool>,
+    /// Escape character: with a dot after it, at the beginning of a line, it ends the session; `none` disables this
+    #[arg(short = 'e', value_name = "CHARACTER", default_value = "~")]
+    escape: String,
+}
+
+/// What the flags mean for the streams of this process.
+pub struct TerminalUse {
+    is_interactive: bool,
+    pub has_terminal: bool,
+    escape: Option<u8>,
+}
+
+impl TerminalFlags {
+    pub fn resolve(&self) -> anyhow::Result<TerminalUse> {
+        let escape = escape_character(&self.escape)?;
+        let is_terminal = Stream::Input.is_terminal();
+        let is_interactive = self.interactive.unwrap_or(true);
+        let has_terminal = self.tty.unwrap_or(is_interactive && is_terminal && Stream::Output.is_terminal());
+        if has_terminal && is_interactive && !is_terminal {
+            bail!("standard input is no terminal: leave -t out, or use -t=false");
+        }
+        Ok(TerminalUse { is_interactive, has_terminal, escape })
+    }
+}
+
+impl TerminalUse {
+    pub async fn attach(self, inputs: ExecInputs, outputs: ExecOutputs) -> Outcome {
+        attach(inputs, outputs, self.is_interactive, self.has_terminal, self.escape).await
+    }
 }
 
 pub fn switch(text: &str) -> Result<bool, String> {
@@ -81,13 +113,7 @@ pub fn escape_character(text: &str) -> anyhow::Result<Option<u8>> {
 
 impl ExecArgs {
     pub async fn run(self) -> Outcome {
-        let escape = escape_character(&self.escape)?;
-        let is_terminal = Stream::Input.is_terminal();
-        let is_interactive = self.interactive.unwrap_or(true);
-        let has_terminal = self.tty.unwrap_or(is_interactive && is_terminal && Stream::Output.is_terminal());
-        if has_terminal && is_interactive && !is_terminal {
-            bail!("standard input is no terminal: leave -t out, or use -t=false");
-        }
+        let terminal = self.terminal.resolve()?;
         let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let group = self.group.as_deref();
         let named = self.task.as_deref();
@@ -97,9 +123,8 @@ impl ExecArgs {
             (true, false) => bail!("-site and -node choose among the allocations of a job: add -job"),
         };
         let task = task::task(&allocation, self.task.as_deref())?;
-        let (inputs, outputs) = session.client.exec(&allocation.id, &task, &self.command, has_terminal).await?;
-
-        attach(inputs, outputs, is_interactive, has_terminal, escape).await
+        let (inputs, outputs) = session.client.exec(&allocation.id, &task, &self.command, terminal.has_terminal).await?;
+        terminal.attach(inputs, outputs).await
     }
 }
 
@@ -123,6 +148,7 @@ pub async fn attach(mut inputs: ExecInputs, outputs: ExecOutputs, is_interactive
 }
 
 /// Reads standard input in a separate thread, because such a read cannot be cancelled.
+#[expect(clippy::disallowed_methods, reason = "it starts a thread for that")]
 fn read_stdin() -> mpsc::Receiver<Bytes> {
     let (sender, receiver) = mpsc::channel(4);
     std::thread::spawn(move || {

@@ -41,8 +41,11 @@ pub struct PromoteArgs {
 
 /// Let an urgent deployment ignore its windows; its stages and the holds of nodes still apply
 #[derive(Args)]
-#[command(after_help = "Examples:\n  pannier deployment skip-windows 0a1b2c3d")]
+#[command(after_help = "Examples:\n  pannier deployment skip-windows 0a1b2c3d\n  pannier deployment skip-windows -site shop-17 0a1b2c3d")]
 pub struct SkipWindowsArgs {
+    /// Update only this site now; the others wait for their windows
+    #[arg(long, value_name = "SITE")]
+    site: Option<String>,
     #[command(flatten)]
     target: Target,
 }
@@ -84,9 +87,11 @@ impl SkipWindowsArgs {
     pub async fn run(self) -> Outcome {
         let session = self.target.connection.open()?;
         let id = resolve::deployment(&session, &self.target.deployment).await?;
-        let response = session.client.skip_windows(&id).await?;
+        let response = session.client.skip_windows(&id, self.site.as_deref()).await?;
         let followed = if self.target.detach { id } else { continuation(&session, id).await? };
-        self.target.report_and_follow(&session, &followed, &response, "passes over its windows").await
+        let effect =
+            self.site.as_ref().map_or_else(|| "passes over its windows".to_owned(), |site| format!("passes over the windows of {site}"));
+        self.target.report_and_follow(&session, &followed, &response, &effect).await
     }
 }
 

@@ -147,6 +147,7 @@ async fn send_with_retries(client: &Client, node: &str, part: &ExportedPart, pro
 }
 
 /// Compresses on another thread, while the previous chunk is under way. Returns the bytes sent.
+#[expect(clippy::disallowed_methods, reason = "it starts a thread for that")]
 async fn send(client: &Client, node: &str, part: &ExportedPart, progress: &Progress) -> anyhow::Result<u64> {
     let (queue, mut chunks) = mpsc::channel(1);
     let read = Arc::new(AtomicU64::new(0));

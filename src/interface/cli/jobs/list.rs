@@ -172,15 +172,15 @@ fn node_problems(nodes: &[NodeListStub], conditions: &[Condition], style: Style)
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
         let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };
         let is_successor = |other: &NodeListStub| other.name == node.name && other.create_index > node.create_index;
+        let for_site = format!(". If it is lost, run `pannier site replace {}`", node.site);
         let (advice, commands): (_, &[_]) = if node.status_description == REVOKED && !node.site.is_empty() {
             (". Unless that is done, give its site another box with `pannier site replace SITE`", &["node status"])
         } else if node.status_description == REVOKED {
             (". Remove it; the machine can join again after `pannier node reset-identity`", &["node purge"])
+        } else if node.awaited && !node.site.is_empty() {
+            (for_site.as_str(), &["node status"])
         } else if node.awaited {
-            (
-                ". Join it with a new token; if it is lost, fail over or restore its volumes and remove it",
-                &["volume status -node", "node purge"],
-            )
+            (". If it is lost, fail over or restore its volumes and remove it", &["volume status -node", "node purge"])
         } else if node.status == NodeStatus::Down && nodes.iter().any(is_successor) {
             ("; a newer node has its name. If that replaces it, remove the old one", &["node purge"])
         } else if is_unreachable(node) {

@@ -1,6 +1,6 @@
 //! `node status` without a node: all machines of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -76,9 +76,19 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
     if !nomad::is_active() && nodes.iter().any(|node| node.pannier_version != nodes[0].pannier_version) {
         table.column("Version", nodes.iter().map(|node| (&node.pannier_version).into()));
     }
+    if !nomad::is_active() && have_equal_names(&nodes) {
+        table.column("Site", nodes.iter().map(|node| (&node.site).into()));
+        table.column("MAC Address", nodes.iter().map(|node| (&node.mac_address).into()));
+        table.column("Serial Number", nodes.iter().map(|node| (&node.serial_number).into()));
+    }
     let table = if nomad::is_active() { nomad::node::list(table, &nodes, args.verbose) } else { table };
     print(&table.render(session.style))?;
     Ok(Exit::Ok)
+}
+
+/// The machines from one image have one name.
+fn have_equal_names(nodes: &[NodeListStub]) -> bool {
+    nodes.iter().map(|node| &node.name).collect::<BTreeSet<_>>().len() < nodes.len()
 }
 
 /// The usage of each node. `None` for those that do not respond.

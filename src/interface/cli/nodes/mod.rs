@@ -5,6 +5,7 @@ mod drain;
 mod drain_progress;
 mod drain_volumes;
 pub mod eligibility;
+mod exec;
 mod hold;
 mod list;
 mod maintenance;
@@ -31,6 +32,7 @@ pub enum NodeCommand {
     Drain(drain::DrainArgs),
     Maintenance(maintenance::MaintenanceArgs),
     Eligibility(eligibility::EligibilityArgs),
+    Exec(exec::ExecArgs),
     Hold(hold::HoldArgs),
     Site(site::SiteArgs),
     Purge(purge::PurgeArgs),
@@ -51,6 +53,7 @@ impl NodeCommand {
             Self::Drain(args) => args.run().await,
             Self::Eligibility(args) => args.run().await,
             Self::Maintenance(args) => Box::pin(args.run()).await,
+            Self::Exec(args) => Box::pin(args.run()).await,
             Self::Hold(args) => args.run().await,
             Self::Site(args) => args.run().await,
             Self::Purge(args) => args.run().await,

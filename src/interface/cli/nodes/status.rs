@@ -12,6 +12,7 @@ use crate::style::Style;
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{nomad, resolve, time};
 use pannier_client::VolumeQuery;
+use pannier_model::node::{MAC_ADDRESS, SERIAL_NUMBER};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::Allocation;
 use pannier_wire::types::node::Node;
@@ -180,6 +181,10 @@ impl StatusArgs {
         facts.add("DC", &node.datacenter);
         // Prefer the address at which tasks are reached. The API's own address is only for loopback.
         facts.add("Address", node.attributes.get("unique.network.ip-address").unwrap_or(&node.http_addr));
+        if !nomad::is_active() {
+            facts.add_some("MAC Address", node.attributes.get(MAC_ADDRESS).map_or("", String::as_str));
+            facts.add_some("Serial Number", node.attributes.get(SERIAL_NUMBER).map_or("", String::as_str));
+        }
         facts.add("Drain", node.drain || node.drain_strategy.is_some());
         let message = node.last_drain.as_ref().filter(|_| node.drain).and_then(|drain| drain.meta.get("message"));
         facts.add_some("Drain Message", message.map_or("", String::as_str));

@@ -19,7 +19,7 @@ use crate::stopped_agent::StateReader;
 use crate::style::Style;
 use crate::time;
 use pannier_jobspec::json::types::ApiBackup;
-use pannier_model::backup_policy::{BackupSecrets, CLUSTER_REPOSITORY, IMAGES_REPOSITORY, SEAL_KEY_FILE, STATE_FILE};
+use pannier_model::backup_policy::{BackupSecrets, CLUSTER_REPOSITORY, IMAGES_REPOSITORY, MEMBERS_FILE, SEAL_KEY_FILE, STATE_FILE};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerTask};
 use pannier_model::volume_backup::BackupOutcome;
 use pannier_util::atomic_file::{self, Durability, Mode};
@@ -199,6 +199,10 @@ impl FetchArgs {
         let (meta, state, _) = repository.fetch(self.backup.as_deref(), &directory, reader).await?;
         atomic_file::write(&directory.join(SNAPSHOT_FILE), &archive::pack(&meta, &state)?, Mode::Private, Durability::Synced)?;
         fs::remove_file(directory.join(STATE_FILE))?;
+        // With the key beside it, this file would let its reader issue certificates.
+        if directory.join(MEMBERS_FILE).exists() {
+            fs::remove_file(directory.join(MEMBERS_FILE))?;
+        }
         let (id, time) = (short(&meta.id), time::at_text(Some(&meta.created)));
         Ok(print(&format!("Backup {id} of {time} written to {}: {SNAPSHOT_FILE} and {SEAL_KEY_FILE}", directory.display()))?)
     }

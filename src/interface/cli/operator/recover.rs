@@ -13,23 +13,25 @@ use crate::backups::repository::GivenSecrets;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::show;
-use crate::stopped_agent::{LocalAgent, Repairs, StateBackup, StateReader};
+use crate::stopped_agent::{BackupMembers, LocalAgent, Repairs, StateBackup, StateReader};
 use crate::style::printable;
 use crate::{stdin, time};
 use pannier_files::removal::remove_tree;
-use pannier_model::backup_policy::{RECOVERED_IMAGES, SEAL_KEY_FILE};
+use pannier_model::backup_policy::{MEMBERS_FILE, RECOVERED_IMAGES, SEAL_KEY_FILE};
 use pannier_util::random::random_u128;
 
 /// Continue a cluster that has lost all of its servers, or most of them
 ///
-/// Without a source, run it on a surviving server. That becomes the only server, and the nodes return by themselves. With a source, this
-/// machine becomes the server of a new cluster with the saved state, and the nodes join it with a token. In both cases, tasks keep running
-/// and keep their addresses. An installed agent is restarted; stop any other one first.
+/// Without a source, run it on a surviving server, which becomes the only one. With a source, this machine becomes the server of the saved
+/// cluster. The nodes return by themselves if it has the address or the name of a lost server. Their tasks keep running and keep their
+/// addresses. A snapshot file has no certificate authority, so its nodes join with a token. An installed agent is restarted; stop any
+/// other one first.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier operator recover
   sudo -E pannier operator recover -password-file password.txt s3://acme-backups
+  sudo -E pannier operator recover -new-authority -password-file password.txt s3://acme-backups
   pannier operator recover -seal-key seal.key backup.snap")]
 pub struct RecoverArgs {
     /// Target of `operator backup enable`, or a file of `operator snapshot save` [default: this server's own state]
@@ -44,6 +46,9 @@ pub struct RecoverArgs {
     /// For a snapshot file: the copy of server/tls/seal.key
     #[arg(long, value_name = "FILE", requires = "source", conflicts_with_all = ["backup", "bucket_region"])]
     seal_key: Option<PathBuf>,
+    /// Create a new certificate authority, as after the theft of a server. Each node then has to join with a token
+    #[arg(long, requires = "source")]
+    new_authority: bool,
     #[command(flatten)]
     secrets: GivenSecrets,
     /// Do not ask for confirmation
@@ -56,12 +61,23 @@ pub struct RecoverArgs {
     agent: LocalAgent,
 }
 
+const JOIN_NODES: &str = "\
+Join the surviving nodes within 10 minutes of the agent's start, in any order. Their tasks keep running:
+  here:          pannier token join create -role client -uses COUNT
+  on each node:  pannier install -join ADDRESS -token TOKEN";
+
+const NODES_RETURN: &str = "\
+The nodes return by themselves if this machine has the address or the name at which they reached a server. Keep the lost servers off.
+The state lacks what has happened since: deploy later releases again, and revoke again the nodes that you have revoked since.";
+
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Recovery {
     /// In RFC 3339. `None` for a surviving server.
     backup_time: Option<String>,
     removed_servers: Vec<String>,
+    /// The cluster has a new certificate authority, so its nodes need a join token.
+    new_authority: bool,
     /// Where the machine's earlier state is now.
     moved_to: Option<PathBuf>,
     agent_started: bool,
@@ -127,7 +143,8 @@ impl RecoverArgs {
         };
         let (moved_to, agent_started) = self.agent.while_stopped(Box::pin(prepare)).await?;
         let missing_images = missing.iter().map(|image| printable(&image.label())).collect();
-        Ok(Recovery { backup_time: Some(created), moved_to, agent_started, missing_images, ..Recovery::default() })
+        let new_authority = backup.members.is_none();
+        Ok(Recovery { backup_time: Some(created), new_authority, moved_to, agent_started, missing_images, ..Recovery::default() })
     }
 
     async fn fetch(&self, source: &str, reader: StateReader) -> anyhow::Result<Fetched> {
@@ -135,15 +152,18 @@ impl RecoverArgs {
         if self.seal_key.is_some() || Path::new(source).is_file() {
             let key = self.seal_key.as_ref().context("a snapshot file lacks the key of its variables: add -seal-key FILE")?;
             let (meta, state, _) = super::snapshot::read(Path::new(source))?;
-            return Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: read(key)? }, images: None });
+            return Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: read(key)?, members: None }, images: None });
         }
         let directory = std::env::temp_dir().join(format!("pannier-recovery-{:032x}", random_u128()));
         let repository = ClusterRepository::new(source, self.bucket_region.clone(), &self.secrets)?;
         let fetched = repository.fetch(self.backup.as_deref(), &directory, reader).await;
         let seal_key = read(&directory.join(SEAL_KEY_FILE));
+        let members_file = directory.join(MEMBERS_FILE);
+        let members = (!self.new_authority && members_file.exists()).then(|| read(&members_file));
         let _ = remove_tree(&directory);
         let (meta, state, images) = fetched?;
-        Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: seal_key? }, images: Some(images) })
+        let members = members.transpose()?.map(|encoded| BackupMembers { encoded, saved_at: images.state_time });
+        Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: seal_key?, members }, images: Some(images) })
     }
 }
 
@@ -155,15 +175,13 @@ async fn nodes_of_working_cluster(data_dir: &Path) -> Option<usize> {
 fn describe(recovery: &Recovery) -> String {
     let mut lines = Vec::new();
     if let Some(created) = &recovery.backup_time {
-        lines.push(format!("This machine is the server of a new cluster with the state of {}.", time::at_text(Some(created))));
+        lines.push(format!("This machine is the only server of the cluster, with the state of {}.", time::at_text(Some(created))));
         lines.extend(recovery.moved_to.iter().map(|path| format!("Its earlier state and keys are in {}.", path.display())));
         lines.extend(
             (!recovery.agent_started)
                 .then(|| "Start its agent now: `pannier install`, or `pannier agent`. With -client, it also runs a node.".to_owned()),
         );
-        lines.push("Join the surviving nodes within 10 minutes of the agent's start, in any order. Their tasks keep running:".to_owned());
-        lines.push("  here:          pannier token join create -role client -uses COUNT".to_owned());
-        lines.push("  on each node:  pannier install -join ADDRESS -token TOKEN".to_owned());
+        lines.push(if recovery.new_authority { JOIN_NODES } else { NODES_RETURN }.to_owned());
         lines.push("`pannier status` lists the nodes that have not joined, and the commands that restore their volumes.".to_owned());
         lines.push("This cluster takes no backups, and changes no DNS record or floating address, until it takes over.".to_owned());
         lines.push("Unless this is a rehearsal, run last: pannier operator resume".to_owned());

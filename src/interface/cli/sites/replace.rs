@@ -28,8 +28,8 @@ const TOKEN_TTL: &str = "72h";
 /// Retire the box of a site, and give its volumes to a new one
 ///
 /// The data comes from the old box if that is ready, and otherwise from the newest backups. Without a new box, the command prints how to
-/// install one, which then takes over by itself. The leader goes on if you interrupt the command. A retired box runs nothing and keeps its
-/// data; `pannier node site -set` brings it back into use.
+/// install one, which then takes over by itself. The leader goes on if you interrupt the command. The old box is retired last. It then
+/// runs nothing and keeps its data; `pannier node site -set` brings it back into use.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -191,14 +191,22 @@ fn has_source(plan: &ReplacementPlan, source: ReplacementSource) -> bool {
 
 fn describe(plan: &ReplacementPlan, session: &Session) -> String {
     let name = |node: &ReplacementBox| format!("{} ({})", node.name, if node.ready { "ready" } else { "not ready" });
-    let fate = if plan.retires_old { "it will run nothing, and keep its data" } else { "it goes on working in its present site" };
+    let fate = if plan.retires_old {
+        "it works until the new one has its volumes, and keeps its data"
+    } else {
+        "it goes on working in its present site"
+    };
     let new = plan.new.as_ref().map_or_else(|| "the next one that joins with a token for the site".to_owned(), name);
     let mut table = Table::new(["Volume", "Namespace", "Data"]);
     for volume in &plan.volumes {
         let source = match volume.source {
             ReplacementSource::OldBox => "from the old box, which stops for the last copy".to_owned(),
             ReplacementSource::Backup => {
-                format!("from the backup of {} ({})", time::at(volume.backup_time), time::ago(volume.backup_time, Timestamp::now()))
+                format!(
+                    "from the backup of {} ({}), unless the old box returns first",
+                    time::at(volume.backup_time),
+                    time::ago(volume.backup_time, Timestamp::now())
+                )
             }
             ReplacementSource::None => "none: it starts empty".to_owned(),
         };

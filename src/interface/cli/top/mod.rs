@@ -126,6 +126,7 @@ async fn follow(client: Client, mut views: watch::Receiver<View>, sender: mpsc::
 }
 
 /// Reads in a separate thread, because a read of standard input cannot be cancelled.
+#[expect(clippy::disallowed_methods, reason = "it starts a thread for that")]
 fn read_keys() -> mpsc::Receiver<Vec<u8>> {
     let (sender, keys) = mpsc::channel(16);
     std::thread::spawn(move || {

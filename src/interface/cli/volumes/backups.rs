@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{AtSite, local_snapshots};
@@ -171,9 +170,7 @@ impl BackupsArgs {
 async fn note_namesakes(access: RepositoryAccess, session: &Session) {
     let target = access.target.text().clone();
     let namespace = namespace_flag(session.client.namespace().unwrap_or("default"));
-    // A bucket's store runs a runtime of its own, so it needs another thread than the command's.
-    let listed = timeout(SEARCH_TIMEOUT, spawn_blocking(move || pannier_backup::namesakes(&access))).await;
-    let Ok(Ok(Ok(others))) = listed else { return };
+    let Ok(Ok(others)) = timeout(SEARCH_TIMEOUT, pannier_backup::namesakes(access)).await else { return };
     for other in others.iter().take(NAMED_REPOSITORIES) {
         let command = format!("pannier volume backups{namespace} -from {} {}", quoted(&target), repository::arguments_for(&target, other));
         note(&printable(&format!("A site's repository for this name may have newer backups: {command}")));

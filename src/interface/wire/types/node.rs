@@ -85,6 +85,12 @@ pub struct NodeListStub {
     /// Its `meta.site` (pannier's own).
     #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "null_as_default")]
     pub site: String,
+    /// Of its main interface (pannier's own).
+    #[serde(rename = "MACAddress", skip_serializing_if = "String::is_empty", deserialize_with = "null_as_default")]
+    pub mac_address: String,
+    /// Of its machine (pannier's own).
+    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "null_as_default")]
+    pub serial_number: String,
     /// How much of it is taken (pannier's own).
     pub allocated: Option<NodeUse>,
     pub create_index: u64,

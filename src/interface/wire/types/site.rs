@@ -141,6 +141,21 @@ pub struct SiteVolume {
     pub node_id: String,
     pub backup_state: BackupState,
     pub last_backup: Option<String>,
+    /// `null` unless the site is closed, and the volume has backups.
+    pub final_backup: Option<FinalBackupState>,
+}
+
+/// The backup that a box makes after its site was closed and its tasks have stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum FinalBackupState {
+    Running,
+    /// The box is offline, or the cluster's backups are paused.
+    Postponed,
+    /// It is repeated.
+    Failed,
+    Saved,
 }
 
 /// A variable of the site, without its values.

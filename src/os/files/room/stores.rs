@@ -74,6 +74,7 @@ pub fn register_parts(
 }
 
 /// Lets a store wait for async work. Returns `None` where no other thread could do that work meanwhile.
+#[expect(clippy::disallowed_methods, reason = "stores shrink in `blocking::in_place`")]
 pub fn block_on<T>(work: impl Future<Output = T>) -> Option<T> {
     if blocking::is_one_thread() {
         return None;

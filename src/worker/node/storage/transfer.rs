@@ -117,6 +117,7 @@ struct QueueReader {
 }
 
 impl Read for QueueReader {
+    #[expect(clippy::disallowed_methods, reason = "its user runs in `spawn_blocking`")]
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
             let Some(piece) = self.pieces.blocking_recv() else { return Ok(0) };

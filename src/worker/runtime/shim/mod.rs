@@ -41,7 +41,7 @@ mod spawn;
 mod start;
 mod supervisor;
 mod task;
-mod terminal;
+pub(crate) mod terminal;
 
 use std::fmt;
 use std::io::{self, Write as _};

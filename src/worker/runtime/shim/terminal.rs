@@ -3,7 +3,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 
 use nix::libc;
@@ -15,9 +15,9 @@ use crate::exec::WindowSize;
 const PTMX: (u64, u64) = (5, 2);
 
 /// Makes it the controlling terminal of the session that this process leads.
-pub fn make_controlling(terminal: &File) -> io::Result<()> {
+pub fn make_controlling(terminal: impl AsFd) -> io::Result<()> {
     // SAFETY: the call takes a number.
-    let made = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSCTTY, 0) };
+    let made = unsafe { libc::ioctl(terminal.as_fd().as_raw_fd(), libc::TIOCSCTTY, 0) };
     if made < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 

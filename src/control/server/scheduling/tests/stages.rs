@@ -4,6 +4,7 @@
 mod cancelled;
 mod node_reverts;
 mod room;
+mod sites;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use crate::Server;
 use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::variables::root_keys;
 use pannier_helper::line_process::LineProcess;
-use pannier_model::backup_policy::{BackupSecrets, BackupTarget, IMAGES_REPOSITORY, SEAL_KEY_FILE, STATE_FILE};
+use pannier_model::backup_policy::{BackupSecrets, BackupTarget, IMAGES_REPOSITORY, MEMBERS_FILE, SEAL_KEY_FILE, STATE_FILE};
 use pannier_model::backup_worker::{Expectation, RepositoryAccess, SaveTask, WORKER_MODE, WorkerEvent, WorkerRequest, WorkerTask};
 use pannier_model::pushed_image::PushedImage;
 use pannier_model::volume_backup::{BackupOutcome, BackupRun, BackupSubject, BackupTask, Backups, RunStatus};
@@ -93,7 +93,12 @@ async fn save(server: &Server, run: &BackupRun, secrets: Option<BackupSecrets>) 
     };
     server.store().watch_applied().wait_for(|_| is_sealed(&server.store().load())).await.map(drop)?;
 
-    let files = [(STATE_FILE, server.save_state(false).await?.bytes), (SEAL_KEY_FILE, key.to_bytes())];
+    let mut files = vec![(STATE_FILE, server.save_state(false).await?.bytes), (SEAL_KEY_FILE, key.to_bytes())];
+    let security = Arc::clone(server.store().load().security());
+    if security.is_initialized() {
+        let servers = server.raft().members().into_iter().map(|member| member.id);
+        files.push((MEMBERS_FILE, crate::recovery::encode_members(security.saved_members(servers))?));
+    }
     let used_images = server.store().load().pushed_images_in_use();
     let staging = Staging(config.backup_staging.clone());
     // A leader that was killed may have left incomplete files.

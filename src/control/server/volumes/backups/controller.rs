@@ -19,7 +19,7 @@ use pannier_util::clock::Timestamp;
 /// Jobs and nodes can change all the time. A round covers the changes of this period.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
-/// The first two are always watched, the last only while a restore waits for allocations.
+/// The first two are always watched, the last only while a run waits for allocations.
 const TABLES: [Table; 6] = [Table::Backups, Table::Volumes, Table::Jobs, Table::Nodes, Table::Variables, Table::Allocations];
 
 pub(crate) struct BackupScheduler {
@@ -159,7 +159,7 @@ fn obstacle(server: &Server, state: &State, row: &Backups) -> Option<String> {
     let volume = decision::volume_of(state, row)?;
     match volume.status.problem() {
         _ if !decision::is_up(state, volume.node) => Some("the volume's node is down".to_owned()),
-        _ if state.is_retired(volume.node) => Some("the volume's node is retired".to_owned()),
+        _ if state.is_retired(volume.node) && !state.is_final_backup_due(volume) => Some("the volume's node is retired".to_owned()),
         Some(problem) => Some(problem.to_string()),
         None => secrets::check_backup(server, &volume.namespace, row).err(),
     }

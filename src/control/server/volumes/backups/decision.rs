@@ -8,8 +8,8 @@ use pannier_model::node::NodeEventKind;
 use pannier_model::volume::{VolumeOperation, VolumeStatus};
 use pannier_model::volume_backup::{BackupFailure, BackupProgress, BackupRun, BackupStep, BackupSubject, BackupTask, Backups, LeftCopy};
 use pannier_model::{NodeId, NodeStatus, Volume};
-use pannier_state::State;
 use pannier_state::objects::{AnyWrite, Write};
+use pannier_state::{FinalBackup, State};
 use pannier_util::clock::Timestamp;
 
 pub(super) const USERS_MAY_RUN: &str = "the volume's node does not answer, and may still run its tasks on the old data. Make sure that \
@@ -31,7 +31,7 @@ pub(super) enum Step {
 pub(super) struct Decision {
     pub steps: Vec<Step>,
     pub next: Option<Timestamp>,
-    /// A restore waits for the end of allocations.
+    /// A restore or a final backup waits for the end of allocations.
     pub awaits_users: bool,
 }
 
@@ -66,6 +66,10 @@ impl Decision {
                 Some(Step::Update(row))
             }
             None if row.is_scheduled => Some(Step::Update(Backups { is_scheduled: false, failure: None, ..row.clone() })),
+            _ if state.final_backup(volume) == Some(FinalBackup::AwaitsStop) => {
+                self.awaits_users = true;
+                None
+            }
             _ if !is_available(state, volume) => None,
             _ => scopes::switched_early(state, row, volume).map(Step::Update).or_else(|| self.begin_if_due(state, row, now)),
         }
@@ -122,6 +126,9 @@ pub(super) fn is_available(state: &State, volume: &Volume) -> bool {
 
 /// When the next backup is due. The pause after a failure does not apply if the node has returned since that attempt began.
 fn next_backup(state: &State, row: &Backups, now: Timestamp) -> Option<Timestamp> {
+    if volume_of(state, row).is_some_and(|volume| state.final_backup(volume) == Some(FinalBackup::Due)) {
+        return Some(now);
+    }
     let Some(failure) = &row.failure else { return row.next_backup(now) };
     let attempted_at = row.last_run.as_ref().filter(|run| !run.is_restore).map_or(failure.at, |run| run.started_at);
     // After the clock was set back, every new attempt would seem to be older than the return.

@@ -85,7 +85,9 @@ pub(super) fn is_trusted_with(state: &State, node: NodeId, scope: &PasswordScope
 pub(super) fn check_reader(state: &State, node: NodeId, scope: &PasswordScope) -> Result<(), ServerError> {
     let name = state.node(node).map_or_else(|| node.short(), |node| node.name.to_string());
     match scope {
-        _ if state.is_retired(node) => Err(ServerError::Invalid(vec![format!("{name} is retired, so it has no access to backups")])),
+        _ if state.is_retired(node) && !due_for_final_backup(state, node).any(|volume| of_volume(state, volume) == *scope) => {
+            Err(ServerError::Invalid(vec![format!("{name} is retired, so it has no access to backups")]))
+        }
         PasswordScope::Site(site) if !is_trusted_with(state, node, scope) => Err(ServerError::Invalid(vec![format!(
             "{name} is not assigned to the site {site}, so it cannot open these backups. Choose another node, or run `pannier node site \
              -set {site} {}`",
@@ -122,7 +124,16 @@ fn site_of(state: &State, node: NodeId) -> Option<&str> {
 }
 
 fn is_assigned(state: &State, node: NodeId, site: &str) -> bool {
-    state.security().sites.nodes.get(&node).is_some_and(|assigned| **assigned == *site)
+    if !state.is_retired(node) {
+        return state.security().sites.nodes.get(&node).is_some_and(|assigned| **assigned == *site);
+    }
+    // The retirement has ended the assignment. For its final backups, a box keeps the password that it has used so far.
+    let mut rows = due_for_final_backup(state, node).filter_map(|volume| state.object::<Backups>(&BackupSubject::Volume(volume.id)));
+    rows.any(|row| PasswordScope::of_repository(&row.repository) == PasswordScope::Site(site.into()))
+}
+
+fn due_for_final_backup(state: &State, node: NodeId) -> impl Iterator<Item = &Arc<Volume>> {
+    state.volumes_of_node(node).filter(|volume| state.is_final_backup_due(volume))
 }
 
 #[cfg(test)]
@@ -180,6 +191,37 @@ mod tests {
         site.retire(LABELLED, NOW);
         state.must(Write::put(site).into());
         assert!(check_reader(&state, LABELLED, &own("north")).is_err());
+    }
+
+    #[test]
+    fn the_box_of_a_closed_site_has_its_password_only_for_the_final_backup() {
+        let mut state = fleet();
+        let north = PasswordScope::Site("north".into());
+        let status = pannier_model::volume::VolumeStatus::Ready { path: "/v".into(), size: 0 };
+        let sales = Volume { site: Some("north".into()), status, ..volume(ASSIGNED) };
+        let mut row = new_row(&state, &sales, NOW);
+        row.schedule(Arc::new(policy()), NOW);
+        state.must(Write::put(sales.clone()).into());
+        state.must(Write::put(row.clone()).into());
+        let retire = |state: &mut State, node| {
+            let mut site = Site::clone(state.site("north").unwrap());
+            site.retire(node, NOW);
+            state.must(Write::put(site).into());
+        };
+        retire(&mut state, ASSIGNED);
+        assert!(check_reader(&state, ASSIGNED, &north).is_err(), "the site is still open");
+
+        retire(&mut state, LABELLED);
+        assert_eq!(of_volume(&state, &sales), north);
+        assert!(check_reader(&state, ASSIGNED, &north).is_ok());
+        assert!(check_reader(&state, ASSIGNED, &PasswordScope::Shared).is_err());
+        assert!(check_reader(&state, LABELLED, &north).is_err());
+
+        row.run = backup_run(&row, Some(ASSIGNED), false, false, NOW);
+        let saved = SavedBackup { id: "0a".into(), time: NOW, files: 1, bytes: 1, added_bytes: 1 };
+        row.record(BackupOutcome { snapshot: Some(saved), ..BackupOutcome::default() }, NOW);
+        state.must(Write::put(row).into());
+        assert!(check_reader(&state, ASSIGNED, &north).is_err());
     }
 
     #[test]

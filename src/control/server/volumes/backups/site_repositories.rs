@@ -48,8 +48,7 @@ pub(super) fn secrets_for(
 
 /// See [`pannier_backup::namesakes`]. It is empty if the leader cannot list them.
 pub(super) async fn others(access: &RepositoryAccess) -> Vec<Text> {
-    let access = access.clone();
-    let Ok(listed) = blocking::run(move || pannier_backup::namesakes(&access)).await else { return Vec::new() };
+    let listed = pannier_backup::namesakes(access.clone()).await;
     listed.inspect_err(|error| tracing::warn!(%error, "cannot list the repositories of sites")).unwrap_or_default()
 }
 

@@ -26,6 +26,12 @@ pub fn add(facts: &mut Facts) {
     if let Some(name) = read("/proc/sys/kernel/hostname") {
         facts.set("unique.hostname", name.trim());
     }
+    // A PC has the first file, and a board such as a Raspberry Pi the second.
+    let serial = read("/sys/class/dmi/id/product_serial").or_else(|| read("/proc/device-tree/serial-number")).unwrap_or_default();
+    let serial = serial.trim_end_matches('\0').trim();
+    if !serial.is_empty() {
+        facts.set(pannier_model::node::SERIAL_NUMBER, serial);
+    }
     if let Some(zone) = time_zone() {
         facts.set(pannier_model::fleet::TIME_ZONE_ATTRIBUTE, zone.as_str());
     }

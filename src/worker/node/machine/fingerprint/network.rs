@@ -43,6 +43,9 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
         return;
     };
     facts.set("unique.network.ip-address", &chosen.ip());
+    if let Some(address) = mac_address(&chosen.name).filter(|address| address != "00:00:00:00:00:00") {
+        facts.set(pannier_model::node::MAC_ADDRESS, &address);
+    }
     facts.resources.networks.push(network(chosen, &chosen.name));
     for named in &config.host_networks {
         match best(&|found| belongs(found, named)) {
@@ -50,6 +53,12 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
             None => tracing::warn!(host_network = %named.name, "no address of this machine belongs to it"),
         }
     }
+}
+
+fn mac_address(interface: &str) -> Option<String> {
+    let mut own = nix::ifaddrs::getifaddrs().ok()?.filter(|found| found.interface_name == interface);
+    let bytes = own.find_map(|found| found.address?.as_link_addr()?.addr())?;
+    Some(bytes.map(|byte| format!("{byte:02x}")).join(":"))
 }
 
 /// Adds the host networks that have got an address since the start, such as a floating one.
