@@ -42,6 +42,7 @@ async fn run() {
         address_programs: Default::default(),
         seal_keys: Vec::new(),
         oidc_issuer: None,
+        vault_identity: Default::default(),
         datacenter: "dc1".into(),
         http_port: 4646,
     };

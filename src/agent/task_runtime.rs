@@ -42,7 +42,8 @@ impl TaskRuntime {
         let launcher = LauncherConfig::new(cgroup_layer(config, &own))
             .map_err(|error| AgentError::System(format!("the path of this program is not known: {error}")))?;
         let images = config.client.enabled.then(|| Images::new(store_place(data_dir), config.plugin.docker.config.clone()));
-        let drivers = drivers::builtin(&drivers_config(config, images.clone()));
+        let mut drivers = drivers::builtin(&drivers_config(config, images.clone()));
+        drivers.retain(|name| config.client.offers_driver(name));
         if config.dev && !nix::unistd::Uid::effective().is_root() {
             tracing::warn!("without root, `exec` tasks are not isolated, and containers do not run");
         }

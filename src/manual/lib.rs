@@ -40,7 +40,7 @@ pages! {
     "Setting up": "concepts" "installation" "production";
     "Guides": "staging" "postgres-upgrade" "colleagues";
     "Coming from other tools": "from-nomad" "from-docker" "from-kubernetes";
-    "Jobs": "jobs" "compose" "containers" "downloads" "virtual-machines" "variables" "volumes" "standby" "runs" "workflows";
+    "Jobs": "jobs" "compose" "containers" "downloads" "virtual-machines" "variables" "vault" "volumes" "standby" "runs" "workflows";
     "Traffic": "networking" "cluster-network" "ingress" "addresses" "certificates" "ingress-tags";
     "Deployment and scaling": "release-rules" "gitops" "developing" "autoscaling" "scale-to-zero";
     "Operation": "web" "logs" "monitoring" "alerts" "backup" "upgrades" "changelog" "edge" "fleets" "health";

@@ -69,6 +69,7 @@ fn server_config(name: &str, seal_key: Arc<SealKey>, files_dir: PathBuf) -> Serv
         address_programs: Default::default(),
         seal_keys: vec![seal_key],
         oidc_issuer: None,
+        vault_identity: Default::default(),
         datacenter: "dc1".into(),
         http_port: 4646,
     }

@@ -584,6 +584,55 @@ fn traefik_finds_the_instances_by_both_of_its_providers() {
     agent.wait("Traefik to find the instances", || found("consulcatalog") == ports && found("nomad") == ports);
 }
 
+#[test]
+fn traefik_keeps_a_route_whose_check_fails_everywhere() {
+    if !can_run(&["traefik", "busybox"]) {
+        return;
+    }
+    enter_own_network();
+    let agent = TestAgent::start();
+    let pages = agent.dir.path().join("pages");
+    std::fs::create_dir(&pages).unwrap();
+    std::fs::write(pages.join("ok"), "1").unwrap();
+    std::fs::write(pages.join("shop"), "2").unwrap();
+    agent.run_job(&format!(
+        r#"job "shop" {{
+  group "g" {{
+    network {{
+      port "http" {{}}
+    }}
+    service {{
+      name     = "shop"
+      port     = "http"
+      provider = "nomad"
+      tags     = ["traefik.http.routers.shop.rule=PathPrefix(`/`)"]
+      check {{
+        type     = "http"
+        path     = "/ok"
+        interval = "1s"
+        timeout  = "1s"
+      }}
+    }}
+    task "t" {{
+      driver = "raw_exec"
+      config {{
+        command = "busybox"
+        args    = ["httpd", "-f", "-p", "${{NOMAD_PORT_http}}", "-h", {pages:?}]
+      }}
+    }}
+  }}
+}}"#
+    ));
+    agent.wait("the check to pass", || agent.get("/v1/service/shop?health=passing") != serde_json::json!([]));
+    std::fs::remove_file(pages.join("ok")).unwrap();
+    agent.wait("the check to fail", || agent.get("/v1/service/shop?health=passing") == serde_json::json!([]));
+    let mut traefik = Command::new("traefik");
+    traefik.args(["--entrypoints.web.address=127.0.0.1:8000", "--global.checknewversion=false", "--global.sendanonymoususage=false"]);
+    traefik.arg(format!("--providers.nomad.endpoint.address={}", agent.address()));
+    let _traefik = Program(traefik.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("Traefik starts"));
+    agent.wait("Traefik to serve the page", || fetch(8000, "/shop") == 2);
+}
+
 /// What a program says and how it ended, for tests with programs that may be missing.
 fn outcome(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output().expect("the program starts");

@@ -27,6 +27,7 @@ mod membership;
 mod migration;
 mod network;
 mod node_exec;
+mod nomad_settings;
 mod offline;
 mod patroni;
 mod processes;

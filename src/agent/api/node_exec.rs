@@ -33,6 +33,11 @@ const END_OF_INPUT: Bytes = Bytes::from_static(b"\x04");
 /// If the command cannot be executed, the error goes to standard error with an exit code, as in a shell.
 pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) -> Result<ExecOutputs, NodeError> {
     let ExecRequest { alloc, task, command, has_terminal } = request;
+    let moves_volume = matches!(Builtin::parse(&command), Some(Builtin::Pack { .. } | Builtin::Unpack { .. } | Builtin::Commit { .. }));
+    if !node.allows_task_exec() && !(moves_volume && node.disk_of_volume(alloc).is_some()) {
+        let name = &node.node().name;
+        return Err(NodeError::Invalid(format!("the node {name} allows no commands in its tasks, because of its `disable_remote_exec`")));
+    }
     let terminal = has_terminal.then(WindowSize::default);
     // A replaced container may have mounts that its job has lost since.
     let is_wanted = || node.allocation(alloc).is_some_and(|view| !view.assignment.allocation.is_server_terminal());

@@ -229,7 +229,15 @@ impl NodeApi for LocalNode {
     }
 
     fn counters(&self) -> BoxFuture<'_, Vec<(MetricKey, u64)>> {
-        async move { if let Some(ingress) = &self.3 { ingress.counters().await } else { Vec::new() } }.boxed()
+        async move {
+            let mut counters = if let Some(ingress) = &self.3 { ingress.counters().await } else { Vec::new() };
+            let node = self.0.node();
+            for view in self.0.allocations().iter().filter(|view| !view.assignment.job.is_of_runs_api()) {
+                counters.extend(node_metrics::counters(&self.0, &node, view));
+            }
+            counters
+        }
+        .boxed()
     }
 
     fn gauges(&self) -> BoxFuture<'_, Vec<(MetricKey, f64)>> {

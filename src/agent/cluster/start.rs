@@ -306,7 +306,7 @@ async fn form(
     while let Some(authority) = membership.new_authority.as_ref().filter(|_| !server.store().load().security().is_initialized()) {
         // Whoever leads writes the security state, even if the founder has died: all servers have the same authority.
         let step = if raft.is_leader() {
-            initialize_security(server, &data_dir, authority.clone(), settings).await
+            initialize_security(server, &data_dir, authority.clone(), settings.clone()).await
         } else if raft.members().is_empty() {
             let round = Round::ask(own.id, &others, &dial).await;
             *lock(&membership.found) = round.found(own.id);
@@ -329,15 +329,20 @@ async fn form(
 }
 
 /// What the configuration says about a new cluster.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct FirstSettings {
+    scheduler: pannier_model::scheduler_config::SchedulerConfig,
     opens_bootstrap: bool,
     has_network: bool,
 }
 
 impl FirstSettings {
     fn of(config: &AgentConfig) -> Self {
-        Self { opens_bootstrap: config.needs_token_on_loopback(), has_network: config.server.cluster_network }
+        Self {
+            scheduler: config.server.default_scheduler_config.config(),
+            opens_bootstrap: config.needs_token_on_loopback(),
+            has_network: config.server.cluster_network,
+        }
     }
 }
 
@@ -349,7 +354,7 @@ async fn initialize_security(server: &Server, data_dir: &Path, authority: Author
         let known = std::fs::read_to_string(&path).ok().and_then(|text| text.trim().parse().ok());
         let token: Secret = known.unwrap_or_else(Secret::generate);
         write_private(&path, format!("{}\n", token.reveal()).as_bytes())?;
-        server.prepare_autoscaling().await.map_err(|error| AgentError::System(error.to_string()))?;
+        server.prepare_scheduler(settings.scheduler).await.map_err(|error| AgentError::System(error.to_string()))?;
         prepare_network(server, settings.has_network).await?;
         server.prepare_bootstrap(settings.opens_bootstrap).await.map_err(|error| AgentError::System(error.to_string()))?;
         let mut security = ClusterSecurity { authorities: vec![authority], operator_token: token.digest(), ..ClusterSecurity::default() };

@@ -17,7 +17,7 @@ use pannier_api::ServeConfig;
 use pannier_auth::JoinTokenText;
 use pannier_front::BrowserGuard;
 use pannier_model::node::DEFAULT_HTTP_PORT;
-use pannier_node::NodeConfig;
+use pannier_node::{NodeConfig, VaultOptions};
 use pannier_raft::SnapshotThresholds;
 use pannier_runtime::drivers::docker::DockerOptions;
 use pannier_runtime::drivers::isolated::IsolationOptions;
@@ -74,6 +74,7 @@ settings! {
         pub server: ServerSection = ServerSection::default();
         pub client: ClientSection = ClientSection::default();
         pub ingress: IngressSection = IngressSection::default();
+        pub vault: VaultOptions = VaultOptions::default();
         pub plugin: Plugins = Plugins::default();
     } also {
         pub dev: bool = false;
@@ -82,6 +83,8 @@ settings! {
         pub cluster: ClusterSection = ClusterSection::default();
         /// Names in the files that only Nomad uses.
         pub unused: Vec<String> = Vec::new();
+        /// Names in the files that stay without effect on this machine; see [`super::unobeyed`].
+        pub ignored: Vec<String> = Vec::new();
     }
 }
 
@@ -270,6 +273,14 @@ impl AgentConfig {
         if self.client.metered_link && self.server.enabled {
             problems.push("a server cannot save traffic: remove client.metered_link, or run this node without a server".to_owned());
         }
+        if self.client.dynamic_ports().is_empty() {
+            problems.push("client.min_dynamic_port must not be above client.max_dynamic_port".to_owned());
+        }
+        if self.client.disable_remote_exec && self.client.allow_node_exec {
+            problems.push("client.disable_remote_exec forbids what client.allow_node_exec allows: remove one of them".to_owned());
+        }
+        problems.extend(self.client.enabled.then(|| self.vault.problem()).flatten());
+        problems.extend(self.data_dir.as_deref().and_then(crate::storage::data_dir::foreign_owner));
         let cluster = &self.cluster;
         if self.dev && self.names_others() {
             problems.push("a dev agent is alone: leave out -dev, or what names others (-bootstrap, -bootstrap-expect, -join)".to_owned());

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::config_address;
 use super::config_server::{ServerJoin, Servers};
 use pannier_artifacts::ArtifactOptions;
+use pannier_model::network::DYNAMIC_PORTS;
 use pannier_network::{MTU_RANGE, NetworkConfig};
 use pannier_node::{GarbageOptions, NodeConfig, OfflineCacheOptions};
 use pannier_util::settings;
@@ -34,6 +35,8 @@ settings! {
         pub memory_total_mb: Option<u64> = None;
         /// Disk space in MiB; by default the disk's size, less its floor.
         pub disk_total_mb: Option<u64> = None;
+        /// Another name for `disk_total_mb`; the smaller one counts.
+        pub disk_free_mb: Option<u64> = None;
         pub reserved: Reserved = Reserved::default();
         /// Interface whose address tasks get; see below.
         pub network_interface: Option<String> = None, from parse_interface;
@@ -59,6 +62,18 @@ settings! {
         pub metered_link: bool = false;
         /// Whether `node exec` may run commands as the agent's user.
         pub allow_node_exec: bool = false;
+        /// Whether to refuse `alloc exec`, actions and copies of files.
+        pub disable_remote_exec: bool = false;
+        /// Lowest dynamic port.
+        pub min_dynamic_port: u16 = *DYNAMIC_PORTS.start();
+        /// Highest dynamic port.
+        pub max_dynamic_port: u16 = *DYNAMIC_PORTS.end();
+        /// The only drivers that the node offers; by default all.
+        pub driver_allowlist: Vec<String> = Vec::new();
+        /// Drivers that the node does not offer.
+        pub driver_denylist: Vec<String> = Vec::new();
+        /// The only cores that jobs can reserve, such as `2-7`.
+        pub reservable_cores: Vec<u16> = Vec::new(), from parse_cores;
         /// Bytes per second for images and artifacts, such as `100kB`.
         pub max_download_rate: Option<u64> = None, from parse_rate;
         /// TCP port at which the nodes of a site share layers.
@@ -117,6 +132,8 @@ settings! {
         pub memory: u64 = 0;
         /// Whether jobs cannot reserve the memory that is held back.
         pub own_memory: bool = false;
+        /// Cores that jobs cannot reserve, such as `0-1`.
+        pub cores: Vec<u16> = Vec::new(), from parse_cores;
         /// Disk space in MiB that jobs cannot use.
         pub disk: u64 = 0;
         /// Ports that jobs cannot use, such as `22,80,8500-8600`.
@@ -208,7 +225,22 @@ fn parse_interface(text: String) -> Result<Option<String>, String> {
     config_address::expand(&text).map(|name| Some(name).filter(|name| !name.is_empty()))
 }
 
+fn parse_cores(text: String) -> Result<Vec<u16>, String> {
+    parse_ports(text.clone()).map_err(|_| format!("{text:?} is not a list of cores such as \"0,2-3\""))
+}
+
 impl ClientSection {
+    /// A value of 0 means the default.
+    pub fn dynamic_ports(&self) -> std::ops::RangeInclusive<u16> {
+        let or = |port: u16, default: &u16| if port == 0 { *default } else { port };
+        or(self.min_dynamic_port, DYNAMIC_PORTS.start())..=or(self.max_dynamic_port, DYNAMIC_PORTS.end())
+    }
+
+    pub fn offers_driver(&self, name: &str) -> bool {
+        let is_in = |names: &[String]| names.iter().any(|listed| listed == name);
+        (self.driver_allowlist.is_empty() || is_in(&self.driver_allowlist)) && !is_in(&self.driver_denylist)
+    }
+
     /// A value of 0 means the default.
     pub fn garbage(&self) -> GarbageOptions {
         let default = GarbageOptions::default();

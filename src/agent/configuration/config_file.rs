@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::roles::{self, DisabledRoles};
+use super::unobeyed::{self, Ignored};
 use super::{config_address, nomad_keys};
 use crate::AgentError;
 use pannier_auth::JoinTokenText;
@@ -23,6 +24,18 @@ const MAX_PROBLEMS: usize = 20;
 
 /// Defaults, then files in order, then flags.
 pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
+    // The data directory says which settings stay ignored, and the files say where it is.
+    let lenient = load_ignoring(args, &Ignored::All)?;
+    if lenient.ignored.is_empty() {
+        return Ok(lenient);
+    }
+    let mut config = load_ignoring(args, &Ignored::in_data_dir(lenient.data_dir.as_deref()))?;
+    let why = format!("ignored since before 0.19; delete its line from {} in the data directory to change that", unobeyed::IGNORED_FILE);
+    config.unused.extend(config.ignored.iter().map(|name| format!("{name} ({why})")));
+    Ok(config)
+}
+
+fn load_ignoring(args: &AgentArgs, ignored: &Ignored) -> Result<AgentConfig, AgentError> {
     let mut config = if args.dev { AgentConfig::dev() } else { AgentConfig::default() };
     // Only a file that says `enabled = false` changes the roles in this copy.
     let mut with_all_roles = AgentConfig::default();
@@ -31,8 +44,8 @@ pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
     for path in args.config.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten() {
         let name = path.display().to_string();
         let text = text_file::read(&path).map_err(|error| wrong(&path, &error.to_string()))?;
-        problems.extend(apply_text(&mut config, &text, &name));
-        apply_text(&mut with_all_roles, &text, &name);
+        problems.extend(apply_text(&mut config, &text, &name, ignored));
+        apply_text(&mut with_all_roles, &text, &name, ignored);
     }
     if !problems.is_empty() {
         return Err(AgentError::Configuration(problems.iter().map(|problem| without_secrets(&problem.render(false))).collect()));
@@ -117,14 +130,15 @@ fn decides_privileges(config: &AgentConfig, file: &Value) -> bool {
 }
 
 /// Applies the text of a file. Returns everything that is wrong with it; in that case `config` is unchanged.
-fn apply_text(config: &mut AgentConfig, text: &str, name: &str) -> Vec<Diagnostic> {
+fn apply_text(config: &mut AgentConfig, text: &str, name: &str, ignored: &Ignored) -> Vec<Diagnostic> {
     let read = ConfigText::read(text, name).and_then(|source| Ok((source.value()?, source)));
     let (mut value, source) = match read {
         Ok(read) => read,
         Err(problems) => return problems,
     };
+    let (ignored, refusals) = unobeyed::remove(&mut value, ignored);
     let unused = nomad_keys::remove_unused(&mut value);
-    let mut problems = Vec::new();
+    let mut problems: Vec<_> = refusals.iter().map(|refusal| source.diagnostic(refusal)).collect();
     loop {
         let mut changed = config.clone();
         if forbids_paths(config, &value) {
@@ -139,13 +153,14 @@ fn apply_text(config: &mut AgentConfig, text: &str, name: &str) -> Vec<Diagnosti
             Ok(()) if problems.is_empty() => {
                 *config = changed;
                 config.unused.extend(unused);
+                config.ignored.extend(ignored);
                 return problems;
             }
             Ok(()) => return problems,
             Err(wrong) => {
                 problems.push(source.diagnostic(&wrong));
                 // Without this value, the next attempt finds the next mistake.
-                if problems.len() == MAX_PROBLEMS || !remove(&mut value, &wrong.path.0) {
+                if problems.len() >= MAX_PROBLEMS || !remove(&mut value, &wrong.path.0) {
                     return problems;
                 }
             }

@@ -8,7 +8,7 @@ use pannier_isolation::Capabilities;
 /// Applies a file to a configuration. Returns the result, or everything that is wrong with the file.
 fn with(config: &AgentConfig, text: &str) -> Result<AgentConfig, String> {
     let mut config = config.clone();
-    let problems = apply_text(&mut config, text, "agent");
+    let problems = apply_text(&mut config, text, "agent", &Ignored::in_data_dir(None));
     if problems.is_empty() { Ok(config) } else { Err(problems.iter().map(|problem| problem.render(false)).collect()) }
 }
 

@@ -12,7 +12,6 @@ use super::config_client::parse_ports;
 use pannier_ingress::{Listener, RefusedPorts};
 use pannier_model::NodeId;
 use pannier_model::ingress::{PUBLIC_LISTENER, parse_network};
-use pannier_model::network::DYNAMIC_PORTS;
 use pannier_model::route_tags::{EntryPoint, EntryPoints};
 use pannier_util::settings;
 
@@ -167,8 +166,8 @@ impl AgentConfig {
                 reason: "is in the node's `reserved_ports`; set `listen` to another port",
             },
             RefusedPorts {
-                ports: DYNAMIC_PORTS.collect(),
-                reason: "is in the range of dynamic ports, 20000 to 32000; set `listen` to another port",
+                ports: self.client.dynamic_ports().collect(),
+                reason: "is in the range of dynamic ports, by default 20000 to 32000; set `listen` to another port",
             },
             RefusedPorts {
                 ports: not_allowed,

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::{Deserialize as _, Deserializer, Error as _};
 
 use super::config_address;
+use super::config_scheduler::SchedulerSection;
 use pannier_model::job::MAX_INSTANCES;
 use pannier_raft::{Multiplier, SnapshotThresholds};
 use pannier_server::autoscaling::OperatorUrl;
@@ -62,6 +63,7 @@ settings! {
         pub event_buffer_size: Option<usize> = None;
         /// Maximum number of instances of a job; 0: no limit.
         pub job_max_count: u64 = MAX_INSTANCES;
+        pub default_scheduler_config: SchedulerSection = SchedulerSection::default();
         /// Whether a new cluster starts with its cluster network on.
         pub cluster_network: bool = false;
         /// Address of the Prometheus that `scaling` policies ask.

@@ -37,12 +37,13 @@ fn configuration_in_the_manual_is_understood() {
 
 /// The headings of the page `configuration` that are followed by a generated table, each with its block. A block that is not here is in
 /// the table of the block around it.
-const TABLES: [(&str, &str); 12] = [
+const TABLES: [(&str, &str); 13] = [
     ("## The agent", ""),
     ("## `server`", "server."),
     ("## `audit`", "audit."),
     ("## `ingress`", "ingress."),
     ("## `certificates`", "certificates."),
+    ("## `vault`", "vault."),
     ("## `client`", "client."),
     ("### `client { artifact { ... } }`", "client.artifact."),
     ("### `plugin \"docker\"`", "plugin.docker.config."),

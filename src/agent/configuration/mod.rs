@@ -6,6 +6,7 @@ pub(crate) mod config_audit;
 pub(crate) mod config_client;
 pub(crate) mod config_file;
 pub(crate) mod config_ingress;
+mod config_scheduler;
 pub(crate) mod config_server;
 #[cfg(test)]
 mod manual_tests;
@@ -13,3 +14,4 @@ pub(crate) mod nomad_keys;
 pub(crate) mod reload;
 pub(crate) mod role_config;
 pub(crate) mod roles;
+pub(crate) mod unobeyed;

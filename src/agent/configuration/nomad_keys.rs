@@ -17,18 +17,15 @@ const UNUSED: &[(&str, &[&str])] = &[
             "disable_anonymous_signature",
             "enable_syslog",
             "eventlog",
-            "keyring",
             "leave_on_interrupt",
             "leave_on_terminate",
             "log_include_location",
             "plugin_dir",
             "reporting",
             "rpc",
-            "sentinel",
             "syslog_facility",
             "telemetry",
             "users",
-            "vault",
         ],
     ),
     (
@@ -41,13 +38,11 @@ const UNUSED: &[(&str, &[&str])] = &[
             "csi_volume_claim_gc_interval",
             "csi_volume_claim_gc_threshold",
             "data_dir",
-            "default_scheduler_config",
             "deploy_query_rate_limit",
             "enable_event_broker",
             "enabled_schedulers",
             "job_default_priority",
             "job_max_priority",
-            "job_max_source_size",
             "job_tracked_versions",
             "log_file",
             "max_heartbeats_per_second",
@@ -65,7 +60,6 @@ const UNUSED: &[(&str, &[&str])] = &[
             "rejoin_after_leave",
             "root_key_gc_interval",
             "root_key_gc_threshold",
-            "root_key_rotation_threshold",
             "search",
             "start_timeout",
             "upgrade_version",
@@ -81,28 +75,21 @@ const UNUSED: &[(&str, &[&str])] = &[
             "client_min_port",
             "common_plugin_dir",
             "cpu_disable_dmidecode",
-            "default_ineligible",
-            "disable_remote_exec",
-            "disk_free_mb",
-            "drain_on_shutdown",
             "fingerprint",
             "gc_volumes_on_node_gc",
             "log_file",
-            "max_dynamic_port",
-            "min_dynamic_port",
             "network_speed",
             "no_host_uuid",
-            "node_max_allocs",
-            "nomad_service_discovery",
             "preferred_address_family",
-            "reservable_cores",
             "state_dir",
             "template",
             "users",
         ],
     ),
-    ("client.reserved", &["cores"]),
-    ("acl", &["policy_ttl", "replication_token", "role_ttl", "token_max_expiration_ttl", "token_min_expiration_ttl", "token_ttl"]),
+    ("vault", &["allow_unauthenticated", "task_token_ttl", "token"]),
+    ("vault.default_identity", &["env", "file"]),
+    ("server.default_scheduler_config", &["node_limit_for_feasibility_checks"]),
+    ("acl", &["policy_ttl", "replication_token", "role_ttl", "token_min_expiration_ttl", "token_ttl"]),
     (
         "plugin.docker.config",
         &[
@@ -118,19 +105,7 @@ const UNUSED: &[(&str, &[&str])] = &[
             "windows_allow_insecure_container_admin",
         ],
     ),
-    (
-        "tls",
-        &[
-            "ca_file",
-            "cert_file",
-            "key_file",
-            "rpc_upgrade_mode",
-            "tls_cipher_suites",
-            "tls_min_version",
-            "tls_prefer_server_cipher_suites",
-            "verify_server_hostname",
-        ],
-    ),
+    ("tls", &["ca_file", "cert_file", "key_file", "rpc_upgrade_mode", "tls_prefer_server_cipher_suites", "verify_server_hostname"]),
 ];
 
 /// Keys without a warning: there is nothing to configure, or the agent always does what they ask for.
@@ -160,7 +135,6 @@ pub fn remove_unused(file: &mut Value) -> Vec<String> {
     let mut names = Vec::new();
     for (block, unused) in UNUSED {
         names.extend(remove(file, block, unused).into_iter().map(|name| match (*block, name) {
-            ("", "vault") => "vault (no Vault is asked yet: secrets are this cluster's variables)".to_owned(),
             ("", "consul") => "consul (no Consul is asked: services and keys are this cluster's)".to_owned(),
             ("", name) => name.to_owned(),
             (block, name) => format!("{block}.{name}"),
@@ -187,12 +161,14 @@ fn remove_nulls(value: &mut Value) {
 
 /// Removes keys of a block. Returns those that were there.
 fn remove<'a>(file: &mut Value, block: &str, names: &[&'a str]) -> Vec<&'a str> {
-    let Some(members) = members(file, block) else { return Vec::new() };
-    let found = names.iter().filter(|name| {
-        let key = members.keys().find(|key| key.eq_ignore_ascii_case(name)).cloned();
-        key.is_some_and(|key| members.shift_remove(&key).is_some())
-    });
-    found.copied().collect()
+    names.iter().copied().filter(|name| take(file, block, name).is_some()).collect()
+}
+
+/// Removes a key of a block, and returns its value.
+pub fn take(file: &mut Value, block: &str, name: &str) -> Option<Value> {
+    let members = members(file, block)?;
+    let key = members.keys().find(|key| key.eq_ignore_ascii_case(name))?.clone();
+    members.shift_remove(&key)
 }
 
 /// The contents of a block such as `client.artifact`, if the file has it.
@@ -215,7 +191,14 @@ const OPTIONS: &[(&str, &[&str])] = &[
     ("docker.volumes.enabled", &["docker", "config", "volumes", "enabled"]),
 ];
 
-/// Moves options into the blocks of the plugins. Returns those without an effect.
+const DRIVER_LISTS: [(&str, &str); 4] = [
+    ("driver.whitelist", "driver_allowlist"),
+    ("driver.allowlist", "driver_allowlist"),
+    ("driver.blacklist", "driver_denylist"),
+    ("driver.denylist", "driver_denylist"),
+];
+
+/// Moves options to their settings. Returns those without an effect.
 fn convert_options(file: &mut Value) -> Vec<String> {
     let Some(Value::Object(mut options)) = members(file, "client").and_then(|client| client.shift_remove("options")) else {
         return Vec::new();
@@ -225,6 +208,10 @@ fn convert_options(file: &mut Value) -> Vec<String> {
         let is_switch = !matches!(path.last(), Some(&("config" | "helper" | "image_delay")));
         let is_on = [json!("1"), json!("true"), json!(1), json!(true)].contains(&value);
         insert(file, path, if is_switch { json!(is_on) } else { value });
+    }
+    for (option, key) in DRIVER_LISTS {
+        let Some((Value::String(names), client)) = options.shift_remove(option).zip(members(file, "client")) else { continue };
+        client.insert(key.to_owned(), names.split(',').map(str::trim).filter(|name| !name.is_empty()).collect());
     }
     options.keys().map(|option| format!("client.options {option:?}")).collect()
 }
@@ -270,24 +257,24 @@ mod tests {
     #[test]
     fn unused_keys_are_removed_and_named() {
         let mut file =
-            json!({"telemetry": {"x": "y"}, "server": {"raft_protocol": 3, "enabled": true}, "client": {"disk_free_mb": 1}, "odd": 1});
-        assert_eq!(remove_unused(&mut file), ["telemetry", "server.raft_protocol", "client.disk_free_mb"]);
+            json!({"telemetry": {"x": "y"}, "server": {"raft_protocol": 3, "enabled": true}, "client": {"network_speed": 1}, "odd": 1});
+        assert_eq!(remove_unused(&mut file), ["telemetry", "server.raft_protocol", "client.network_speed"]);
         assert_eq!(file, json!({"server": {"enabled": true}, "client": {}, "odd": 1}));
-        let mut file = json!({"vault": {"address": "https://vault.example"}, "UI": {}, "region": null});
-        assert!(remove_unused(&mut file)[0].contains("no Vault is asked yet"));
+        let mut file = json!({"consul": {"address": "127.0.0.1:8500"}, "UI": {}, "region": null});
+        assert!(remove_unused(&mut file)[0].contains("no Consul is asked"));
         assert_eq!(file, json!({}));
     }
 
     #[test]
     fn plugins_keep_only_what_is_used() {
         let mut file = json!({
-            "client": {"options": {"driver.raw_exec.enable": "1", "driver.allowlist": "exec"}},
+            "client": {"options": {"driver.raw_exec.enable": "1", "driver.allowlist": "exec, java", "odd": "1"}},
             "plugin": {"nvidia": {}, "docker": {"args": [], "volumes": {}, "config": {"endpoint": "unix:///x", "gc": {"container": false}}}},
         });
         let outside = "plugin \"docker\": `volumes`, which belongs into its `config { }`";
-        let expected = ["plugin.docker.config.endpoint", "client.options \"driver.allowlist\"", "plugin \"nvidia\"", outside];
+        let expected = ["plugin.docker.config.endpoint", "client.options \"odd\"", "plugin \"nvidia\"", outside];
         assert_eq!(remove_unused(&mut file), expected);
         let plugins = json!({"docker": {"config": {"gc": {}}}, "raw_exec": {"config": {"enabled": true}}});
-        assert_eq!(file, json!({"client": {}, "plugin": plugins}));
+        assert_eq!(file, json!({"client": {"driver_allowlist": ["exec", "java"]}, "plugin": plugins}));
     }
 }

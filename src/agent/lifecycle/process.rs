@@ -117,7 +117,10 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
         server.report_disk_of(data_dir.join("server"));
     }
     parts.raft = Some(raft);
-    server.prepare_autoscaling().await.map_err(|error| AgentError::System(error.to_string()))?;
+    server
+        .prepare_scheduler(config.server.default_scheduler_config.config())
+        .await
+        .map_err(|error| AgentError::System(error.to_string()))?;
     prepare_network(&server, config.server.cluster_network).await?;
     parts.start_node(config, data_dir, address, Arc::new(LocalLink(Arc::clone(&server)))).await?;
     // Nothing listens at this address, but clients expect a server to have an RPC port.
@@ -326,7 +329,7 @@ impl Parts {
         self.tasks.spawn(pannier_api::metrics::count(Arc::clone(&self.metrics), store, self.stopping.subscribe()));
         let node = self.node.clone().zip(self.history.clone()).map(|(node, history)| {
             let usage = Arc::new(Usage::new(Arc::clone(&node)));
-            self.tasks.spawn(Arc::clone(&usage).keep_measuring(Arc::clone(&self.metrics)));
+            self.tasks.spawn(Arc::clone(&usage).keep_measuring());
             Arc::new(LocalNode(node, self.runtime.images(), usage, self.ingress.clone(), history))
         });
         ApiContext {

@@ -1,6 +1,7 @@
 //! The metrics of a node, with the names that dashboards for Nomad use.
 
-use pannier_model::{AllocClientStatus, Allocation, Job, MebiBytes, Node, ResourceRequest};
+use pannier_model::{AllocClientStatus, Allocation, Job, MebiBytes, Node, ResourceRequest, TaskRunState};
+use pannier_node::NodeHandle;
 use pannier_node::alloc_runner::AllocView;
 use pannier_util::metrics::MetricKey;
 use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
@@ -62,18 +63,9 @@ pub fn of_node(node: &Node, host: &HostStats, allocations: &[AllocView]) -> Gaug
 
 /// The metrics of one allocation, by task.
 pub fn of_allocation(node: &Node, allocation: &Allocation, job: &Job, usage: &AllocResourceUsage) -> Gauges {
-    let (id, node_id) = (allocation.id.to_string(), node.id.to_string());
     let mut gauges = Gauges::new();
     for (task, used) in &usage.tasks {
-        let own = [
-            ("alloc_id", id.as_str()),
-            ("job", &*allocation.job.key.id),
-            ("namespace", &*allocation.job.key.namespace),
-            ("task", task),
-            ("task_group", &*allocation.group),
-        ];
-        let labels: Vec<(&str, &str)> = labels_of(node, &node_id).into_iter().chain(own).collect();
-        let mut add = |name: &str, value: f64| gauges.push((MetricKey::new(&format!("nomad.client.allocs.{name}"), &labels), value));
+        let mut add = |name: &str, value: f64| gauges.push((key_of_task(name, node, allocation, task), value));
         let (cpu, memory) = (&used.resource_usage.cpu_stats, &used.resource_usage.memory_stats);
         if let Some(asked) = job.group(&allocation.group).and_then(|group| group.task(task)).map(|task| &task.resources) {
             add("cpu.allocated", asked.cpu.0 as f64);
@@ -93,6 +85,36 @@ pub fn of_allocation(node: &Node, allocation: &Allocation, job: &Job, usage: &Al
         add("memory.swap", memory.swap as f64);
     }
     gauges
+}
+
+/// What has happened to the tasks of an allocation. The counters begin with 0, so that Prometheus sees their first increase.
+pub fn counters(handle: &NodeHandle, node: &Node, view: &AllocView) -> Vec<(MetricKey, u64)> {
+    let allocation = &view.assignment.allocation;
+    let mut counters = Vec::new();
+    for (task, state) in &view.task_states {
+        let is_complete = state.state == TaskRunState::Dead && !state.failed;
+        let counts = [
+            ("complete", u64::from(is_complete)),
+            ("failed", u64::from(state.failed)),
+            ("oom_killed", handle.memory_kills(allocation.id, task)),
+            ("restart", u64::from(state.restarts)),
+        ];
+        counters.extend(counts.map(|(name, count)| (key_of_task(name, node, allocation, task), count)));
+    }
+    counters
+}
+
+fn key_of_task(name: &str, node: &Node, allocation: &Allocation, task: &str) -> MetricKey {
+    let (id, node_id) = (allocation.id.to_string(), node.id.to_string());
+    let own = [
+        ("alloc_id", id.as_str()),
+        ("job", &*allocation.job.key.id),
+        ("namespace", &*allocation.job.key.namespace),
+        ("task", task),
+        ("task_group", &*allocation.group),
+    ];
+    let labels: Vec<(&str, &str)> = labels_of(node, &node_id).into_iter().chain(own).collect();
+    MetricKey::new(&format!("nomad.client.allocs.{name}"), &labels)
 }
 
 fn bytes(size: MebiBytes) -> f64 {

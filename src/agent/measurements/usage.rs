@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use pannier_model::{AllocClientStatus, AllocId, Text};
+use pannier_model::{AllocId, Text};
 use pannier_node::stats::HostStats;
 use pannier_node::{NodeError, NodeHandle};
 use pannier_runtime::driver::TaskStats;
 use pannier_util::clock::Timestamp;
-use pannier_util::metrics::Registry;
 use pannier_util::sync::lock;
 
 /// Time between two rounds of measurements.
@@ -100,22 +99,12 @@ impl Usage {
         Ok(Window { before, now })
     }
 
-    /// Takes samples regularly, and counts the allocations that end. Never returns.
-    pub async fn keep_measuring(self: Arc<Self>, metrics: Arc<Registry>) {
-        let mut running: BTreeSet<AllocId> = BTreeSet::new();
+    /// Takes samples regularly. Never returns.
+    pub async fn keep_measuring(self: Arc<Self>) {
         let mut from = AllocId(0);
         loop {
-            let mut still = BTreeSet::new();
-            for view in self.node.allocations() {
-                let id = view.assignment.allocation.id;
-                match view.client_status {
-                    AllocClientStatus::Complete if running.contains(&id) => metrics.counter("nomad.client.allocs.complete", &[]).add(1),
-                    AllocClientStatus::Failed if running.contains(&id) => metrics.counter("nomad.client.allocs.failed", &[]).add(1),
-                    AllocClientStatus::Pending | AllocClientStatus::Running => _ = still.insert(id),
-                    _ => {}
-                }
-            }
-            running = still;
+            let unfinished = self.node.allocations().into_iter().filter(|view| !view.client_status.is_terminal());
+            let running: BTreeSet<AllocId> = unfinished.map(|view| view.assignment.allocation.id).collect();
             lock(&self.samples).allocations.retain(|id, _| running.contains(id));
             if lock(&self.samples).keep_if_wanted(Instant::now()) {
                 from = self.measure_round(&running, from).await;

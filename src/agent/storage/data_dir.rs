@@ -11,7 +11,7 @@ use super::disk_reserve::DiskReserve;
 use crate::AgentError;
 use crate::api::local_access;
 use crate::configuration::config::AgentConfig;
-use crate::configuration::roles;
+use crate::configuration::{roles, unobeyed};
 use pannier_node::{NodeConfig, unmount_secrets};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
@@ -21,7 +21,7 @@ use pannier_util::random::random_u128;
 const FORMAT: u32 = 1;
 
 /// The file with that version.
-const VERSION: &str = "version";
+pub const VERSION: &str = "version";
 
 /// Prefix for the names of temporary directories.
 pub const TEMPORARY: &str = "pannier-dev-";
@@ -57,6 +57,10 @@ impl DataDir {
         if !path.join(VERSION).exists() {
             local_access::store_restriction(&path).map_err(problem)?;
         }
+        // A full disk must not keep an agent from starting. Without the file, the same settings stay ignored.
+        if let Err(error) = unobeyed::record(&path, &config.ignored) {
+            tracing::warn!(%error, "cannot write {} in the data directory", unobeyed::IGNORED_FILE);
+        }
         check_format(&path)?;
         roles::record(config, &path).map_err(problem)?;
         let lock = |path: PathBuf| {
@@ -86,6 +90,13 @@ impl Drop for DataDir {
             tracing::warn!(path = %self.path.display(), %error, "the temporary data directory could not be removed");
         }
     }
+}
+
+/// The problem with a directory that Nomad uses. Both programs have `alloc`, `client` and `server` in theirs.
+pub fn foreign_owner(path: &Path) -> Option<String> {
+    let is_of_nomad = ["client/state.db", "server/raft/raft.db", "server/raft/peers.info"].iter().any(|file| path.join(file).exists());
+    (is_of_nomad && !path.join(VERSION).exists())
+        .then(|| format!("data_dir: {} has the state of Nomad, which pannier would damage: choose another directory", path.display()))
 }
 
 /// Moves those of `entries` that exist to a new directory in the data directory, and returns that. `None` if none of them exists.

@@ -60,6 +60,7 @@ pub use allocations::interruption;
 pub use allocations::memory_limit;
 pub use allocations::readiness;
 pub use allocations::settings;
+pub use allocations::single_attempt;
 pub use allocations::start_failure;
 pub use allocations::stop_reason;
 pub use allocations::task_event;

@@ -7,8 +7,21 @@ use serde::{Deserialize, Serialize};
 
 use super::Text;
 
-/// The dynamic port range of a node, inclusive (Nomad's default).
+/// The default range of a node's dynamic ports, as in Nomad.
 pub const DYNAMIC_PORTS: RangeInclusive<u16> = 20_000..=32_000;
+
+/// The attribute of a node with another range, such as `25000-25099`.
+pub const DYNAMIC_PORTS_ATTRIBUTE: &str = "network.dynamic_ports";
+
+impl crate::Node {
+    pub fn dynamic_ports(&self) -> RangeInclusive<u16> {
+        let parse = |text: &str| {
+            let (first, last) = text.split_once('-')?;
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        };
+        self.attributes.get(DYNAMIC_PORTS_ATTRIBUTE).and_then(|text| parse(text)).filter(|range| !range.is_empty()).unwrap_or(DYNAMIC_PORTS)
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {

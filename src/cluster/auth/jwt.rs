@@ -38,6 +38,10 @@ pub struct Claims {
     pub nomad_task: Text,
     #[serde(default)]
     pub extra_claims: BTreeMap<Text, Text>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vault_role: Option<Text>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vault_namespace: Option<Text>,
 }
 
 /// One audience is encoded as a string, several as a list.
@@ -133,6 +137,8 @@ mod tests {
 
     fn claims() -> Claims {
         Claims {
+            vault_role: None,
+            vault_namespace: None,
             aud: Audience::new(vec!["vault.io".into()]),
             sub: "global:default:web:app:server:x".to_owned(),
             iss: None,

@@ -31,6 +31,7 @@ mod job_status;
 mod job_watches;
 mod maintenance;
 pub mod maintenance_requests;
+mod memory_limits;
 mod namespace_usage;
 mod node_reverts;
 mod node_view;

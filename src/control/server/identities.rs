@@ -6,8 +6,8 @@ use super::{Server, ServerError};
 use pannier_auth::jwt::{self, Audience, Claims};
 use pannier_auth::key;
 use pannier_model::signing_key::SigningKey;
-use pannier_model::workload_identity::{Algorithm, IdentityBlock, SECRETS_AUDIENCE, TokenName};
-use pannier_model::{Allocation, Job, NodeId};
+use pannier_model::workload_identity::{Algorithm, IdentityBlock, SECRETS_AUDIENCE, TokenName, VAULT_IDENTITY, VaultIdentity};
+use pannier_model::{Allocation, Job, Node, NodeId, Text};
 use pannier_raft::Consistency;
 use pannier_rpc::LinkError;
 use pannier_rpc::node_link::{TokenRequest, WorkloadToken};
@@ -29,10 +29,13 @@ impl Server {
         }
         let refused = |problem: &str| LinkError::Refused(problem.to_owned());
         let (allocation, job) = running(&state, node, request).ok_or_else(|| refused("the allocation does not run on this node"))?;
-        let block = block(&job, allocation, request).ok_or_else(|| refused("the task has no such block"))?;
+        let block = block(&job, allocation, request, &self.config.vault_identity).ok_or_else(|| refused("the task has no such block"))?;
         let key = self.key_for(block.algorithm).await?;
         let now = Timestamp::now();
-        let claims = self.claims(&job, allocation, request, &block, now);
+        let mut claims = self.claims(&job, allocation, request, &block, now);
+        if let Some(node) = state.node(node) {
+            self.add_vault_claims(&mut claims, &job, allocation, node, &block);
+        }
         let token = jwt::sign(&key, block.algorithm, &claims).map_err(|error| refused(&error.to_string()))?;
         Ok(WorkloadToken { token, ttl: block.ttl })
     }
@@ -53,14 +56,46 @@ impl Server {
             nomad_allocation_id: allocation.id,
             nomad_task: request.task.clone(),
             extra_claims: block.extra_claims.clone(),
+            vault_role: None,
+            vault_namespace: None,
         }
+    }
+
+    /// Vault's policies may rely on the operator's claims, so they replace a job's own in each token that Vault would accept.
+    fn add_vault_claims(&self, claims: &mut Claims, job: &Job, allocation: &Allocation, node: &Node, block: &IdentityBlock) {
+        let identity = &self.config.vault_identity;
+        if *block.name != *VAULT_IDENTITY && !block.audiences.iter().any(|audience| identity.audiences.contains(audience)) {
+            return;
+        }
+        let vault = job.group(&allocation.group).and_then(|group| group.task(&claims.nomad_task)?.vault());
+        let (role, namespace) = vault.map(|vault| (vault.role, vault.namespace)).unwrap_or_else(|| ("".into(), "".into()));
+        let (allocation_id, node_id) = (allocation.id.to_string(), node.id.to_string());
+        let values: [(&str, &str); 14] = [
+            ("alloc.id}", &allocation_id),
+            ("group.name}", &allocation.group),
+            ("job.id}", &claims.nomad_job_id),
+            ("job.namespace}", &job.key.namespace),
+            ("job.node_pool}", &job.node_pool),
+            ("job.region}", &self.config.region),
+            ("node.class}", &node.class),
+            ("node.datacenter}", &node.datacenter),
+            ("node.id}", &node_id),
+            ("node.pool}", &node.pool),
+            ("task.name}", &claims.nomad_task),
+            ("vault.cluster}", "default"),
+            ("vault.namespace}", &namespace),
+            ("vault.role}", &role),
+        ];
+        claims.extra_claims.extend(identity.extra_claims.iter().map(|(name, text)| (name.clone(), with_values(text, &values))));
+        claims.vault_role = Some(role).filter(|role| !role.is_empty());
+        claims.vault_namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
     }
 
     /// Whether the token needs an RSA key and the cluster has none yet. Only the leader creates keys.
     pub(super) fn lacks_key_for(&self, node: NodeId, request: &TokenRequest) -> bool {
         let state = self.store().load();
         let wants_rsa = running(&state, node, request)
-            .and_then(|(allocation, job)| block(&job, allocation, request))
+            .and_then(|(allocation, job)| block(&job, allocation, request, &self.config.vault_identity))
             .is_some_and(|block| block.algorithm == Algorithm::Rs256);
         wants_rsa && key_of(&state, Algorithm::Rs256).is_none()
     }
@@ -97,6 +132,18 @@ impl Server {
     }
 }
 
+/// Replaces each `${NAME}` in one pass, so that a value stays text. The names in `values` end with the brace.
+fn with_values(text: &str, values: &[(&str, &str)]) -> Text {
+    let mut parts = text.split("${");
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let known = values.iter().find_map(|(name, value)| Some((*value, part.strip_prefix(name)?)));
+        let (value, rest) = known.unwrap_or(("${", part));
+        result.extend([value, rest]);
+    }
+    result.into()
+}
+
 fn key_id() -> String {
     pannier_model::signing_key::KeyId::new(random_u128()).to_string()
 }
@@ -111,9 +158,19 @@ fn running<'a>(state: &'a State, node: NodeId, request: &TokenRequest) -> Option
 }
 
 /// The identity block that the task asked for, with the default audience filled in.
-fn block(job: &Job, allocation: &Allocation, request: &TokenRequest) -> Option<IdentityBlock> {
+fn block(job: &Job, allocation: &Allocation, request: &TokenRequest, for_vault: &VaultIdentity) -> Option<IdentityBlock> {
     let task = job.group(&allocation.group)?.task(&request.task)?;
     match &request.name {
+        TokenName::Identity(name) if **name == *VAULT_IDENTITY && task.vault().is_some() => {
+            let own = task.identities().into_iter().find(|block| block.name == *name);
+            let block = own.unwrap_or_else(|| IdentityBlock {
+                audiences: for_vault.audiences.clone(),
+                ttl: Some(for_vault.ttl),
+                ..IdentityBlock::named(VAULT_IDENTITY, "")
+            });
+            // An auth method that was set up for Nomad may accept nothing else.
+            Some(IdentityBlock { algorithm: Algorithm::Rs256, ..block })
+        }
         TokenName::Identity(name) => {
             let mut block = task.identities().into_iter().find(|block| block.name == *name)?;
             if block.is_default() {

@@ -115,6 +115,7 @@ pub struct ServerConfig {
     pub seal_keys: Vec<Arc<SealKey>>,
     /// The issuer in workloads' identity tokens. Other services find the public keys at this address.
     pub oidc_issuer: Option<String>,
+    pub vault_identity: pannier_model::workload_identity::VaultIdentity,
     pub datacenter: Text,
     /// The port of the HTTP API. It is the same on all servers.
     pub http_port: u16,

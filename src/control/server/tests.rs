@@ -84,6 +84,7 @@ impl Lone {
             address_programs: Default::default(),
             seal_keys: Vec::new(),
             oidc_issuer: None,
+            vault_identity: Default::default(),
             datacenter: "dc1".into(),
             http_port: 4646,
         };

@@ -128,6 +128,8 @@ mod tests {
         let allocation = state.allocations_on_node(NodeId(1)).next().unwrap();
         let holder = |audience: &str, exp: Option<i64>| {
             let claims = Claims {
+                vault_role: None,
+                vault_namespace: None,
                 aud: Audience::new(vec![audience.into()]),
                 sub: String::new(),
                 iss: None,

@@ -79,6 +79,13 @@ pub struct NodeConfig {
     pub metered_link: bool,
     /// Whether an operator may run commands on the machine.
     pub allows_node_exec: bool,
+    /// Whether callers of the API may run commands in tasks.
+    pub allows_task_exec: bool,
+    /// The only cores that jobs can reserve. Empty: all.
+    pub reservable_cores: Vec<u16>,
+    /// The range from which dynamic ports are taken.
+    pub dynamic_ports: std::ops::RangeInclusive<u16>,
+    pub vault: crate::VaultOptions,
     /// Whether every user of the machine may use the agent's API without a token. The agent can end that at any time.
     pub is_open_to_local_users: Arc<AtomicBool>,
     /// The directories in which backups may be stored.
@@ -168,6 +175,10 @@ impl NodeConfig {
             download_before_stop: true,
             metered_link: false,
             allows_node_exec: false,
+            allows_task_exec: true,
+            reservable_cores: Vec::new(),
+            dynamic_ports: pannier_model::network::DYNAMIC_PORTS,
+            vault: crate::VaultOptions::default(),
             is_open_to_local_users: Arc::default(),
             backup_dirs: Vec::new(),
             cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),

@@ -108,6 +108,15 @@ impl NodeHandle {
         self.shared.config.allows_node_exec
     }
 
+    pub fn allows_task_exec(&self) -> bool {
+        self.shared.config.allows_task_exec
+    }
+
+    /// How often a task was killed for its memory since the agent's start.
+    pub fn memory_kills(&self, alloc: AllocId, task: &Text) -> u64 {
+        pannier_util::sync::lock(&self.shared.memory_kills).get(&(alloc, task.clone())).copied().unwrap_or(0)
+    }
+
     pub fn node_id(&self) -> NodeId {
         self.shared.node.load().id
     }

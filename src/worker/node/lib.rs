@@ -57,6 +57,7 @@ pub use tasks::followed_data::FollowedData;
 pub use tasks::secrets_dir::unmount_all as unmount_secrets;
 pub use tasks::task_api::TaskApi;
 pub use tasks::task_runtime::Runtime;
+pub use tasks::vault::VaultOptions;
 pub use tasks::{checks, environment, interpolate};
 pub use volumes::StandbyError;
 pub use volumes::export::Export;

@@ -27,7 +27,7 @@ use super::tasks::task_api::TaskApis;
 use super::tasks::task_runtime::Runtime;
 use super::volumes::NodeVolumes;
 use pannier_artifacts::Fetcher;
-use pannier_model::{Node, metered_link};
+use pannier_model::{AllocId, Node, Text, metered_link};
 use pannier_rpc::{LinkError, NodeLink};
 use pannier_util::clock::{SteadyClock, Timestamp};
 use pannier_util::hashed_files::HashedFiles;
@@ -45,6 +45,10 @@ pub struct Shared {
     pub networks: AllocNetworks,
     pub followed: Arc<FollowedData>,
     pub link: Arc<dyn NodeLink>,
+    /// `None`: the secrets of tasks with a `vault` block are variables.
+    pub vault: Option<crate::tasks::vault::Vault>,
+    /// How often each task was killed for its memory since the agent's start.
+    pub memory_kills: std::sync::Mutex<BTreeMap<(AllocId, Text), u64>>,
     pub artifacts: Fetcher,
     pub prefetched: PrefetchedArtifacts,
     pub downloads: RunningDownloads,

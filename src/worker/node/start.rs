@@ -105,6 +105,8 @@ impl Node {
             followed,
             link: Arc::clone(&link),
             artifacts: Fetcher::new(config.artifacts.clone(), config.client_dir().join("artifacts"), placer),
+            vault: crate::tasks::vault::Vault::new(&config.vault),
+            memory_kills: Default::default(),
             prefetched: Default::default(),
             downloads: Default::default(),
             incoming_inputs: pannier_transfer::Inbox::new(config.client_dir().join("inputs.incoming")),

@@ -10,6 +10,7 @@ pub mod memory_limit;
 pub mod readiness;
 pub mod settings;
 mod shared_text;
+pub mod single_attempt;
 pub mod start_failure;
 pub mod stop_reason;
 pub mod task_event;

@@ -13,6 +13,12 @@ pub const DEFAULT: &str = "default";
 /// The audience of tokens for tasks with a `vault` block.
 pub const SECRETS_AUDIENCE: &str = "pannier/secrets";
 
+/// The name of the identity with which a task logs in at a real Vault.
+pub const VAULT_IDENTITY: &str = "vault_default";
+
+/// The attribute of a node that uses a real Vault.
+pub const VAULT_ATTRIBUTE: &str = "vault.address";
+
 /// Audiences of verifiers that only accept RS256, by prefix: AWS, Google Cloud and Azure.
 const RSA_AUDIENCES: [&str; 4] =
     ["sts.amazonaws.com", "https://iam.googleapis.com/", "//iam.googleapis.com/", "api://AzureADTokenExchange"];
@@ -57,12 +63,44 @@ pub struct IdentityBlock {
     pub extra_claims: BTreeMap<Text, Text>,
 }
 
-/// The supported part of a `vault` block.
+/// What the servers put into the [`VAULT_IDENTITY`] of a task that has no block for it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VaultIdentity {
+    pub audiences: Vec<Text>,
+    pub ttl: Duration,
+    /// Their values may refer to the task, as in `${job.id}`.
+    pub extra_claims: BTreeMap<Text, Text>,
+}
+
+impl Default for VaultIdentity {
+    fn default() -> Self {
+        Self { audiences: vec!["vault.io".into()], ttl: Duration::from_secs(3600), extra_claims: BTreeMap::new() }
+    }
+}
+
+/// A `vault` block.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VaultBlock {
     pub env: bool,
     pub file: bool,
     pub namespace: Text,
+    pub role: Text,
+    /// Empty for the default one.
+    pub cluster: Text,
+    pub on_new_token: OnRenewal,
+    /// Whether the token is neither renewed nor replaced.
+    pub may_expire: bool,
+}
+
+impl OnRenewal {
+    fn read(block: &ConfigValue) -> Self {
+        let signal = block.text("ChangeSignal");
+        match block.text("ChangeMode") {
+            "restart" => Self::Restart,
+            "signal" => Self::Signal(if signal.is_empty() { "SIGHUP".to_owned() } else { signal.to_uppercase() }),
+            _ => Self::Nothing,
+        }
+    }
 }
 
 impl IdentityBlock {
@@ -96,7 +134,6 @@ impl IdentityBlock {
             "" if audiences.iter().any(wants_rsa) => Algorithm::Rs256,
             _ => Algorithm::EdDsa,
         };
-        let signal = block.text("ChangeSignal");
         Self {
             ttl: block.duration("TTL").filter(|ttl| !ttl.is_zero() && !is_default),
             audiences,
@@ -104,11 +141,7 @@ impl IdentityBlock {
             env: block.is_true("Env"),
             file: block.is_true("File"),
             file_path: block.text("Filepath").into(),
-            on_renewal: match block.text("ChangeMode") {
-                "restart" => OnRenewal::Restart,
-                "signal" => OnRenewal::Signal(if signal.is_empty() { "SIGHUP".to_owned() } else { signal.to_uppercase() }),
-                _ => OnRenewal::Nothing,
-            },
+            on_renewal: OnRenewal::read(block),
             extra_claims: match block.get("ExtraClaims") {
                 Some(ConfigValue::Map(claims)) => {
                     claims.iter().filter_map(|(name, value)| Some((name.as_str().into(), value.as_str()?.into()))).collect()
@@ -136,6 +169,10 @@ impl Task {
             env: !matches!(block.get("Env"), Some(ConfigValue::Bool(false))),
             file: !block.is_true("DisableFile"),
             namespace: block.text("Namespace").into(),
+            role: block.text("Role").into(),
+            cluster: Some(block.text("Cluster")).filter(|name| *name != DEFAULT).unwrap_or_default().into(),
+            on_new_token: OnRenewal::read(block),
+            may_expire: block.is_true("AllowTokenExpiration"),
         })
     }
 }
@@ -167,6 +204,6 @@ mod tests {
         assert!(default.is_default() && default.env && default.ttl.is_none() && default.algorithm == Algorithm::EdDsa);
         assert_eq!((aws.ttl, aws.algorithm), (Some(Duration::from_secs(3600)), Algorithm::Rs256));
         assert_eq!(aws.on_renewal, OnRenewal::Signal("SIGHUP".to_owned()));
-        assert_eq!(task.vault(), Some(VaultBlock { env: true, file: true, namespace: "".into() }));
+        assert!(task.vault().is_some_and(|vault| vault.env && vault.file && !vault.may_expire && vault.role.is_empty()));
     }
 }

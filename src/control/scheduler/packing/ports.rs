@@ -1,7 +1,7 @@
 //! Chooses the host ports that an instance gets on a node.
 
+use pannier_model::Node;
 use pannier_model::fit::Usage;
-use pannier_model::network::DYNAMIC_PORTS;
 
 use super::demand::PortDemand;
 
@@ -15,14 +15,14 @@ pub fn first_collision(usage: &Usage, ports: &PortDemand) -> Option<u16> {
 
 /// A free port of each range, followed by those of the dynamic range; `None` if there are not enough. The search in the dynamic range
 /// starts at a port that depends on `salt`, so that a port that was just released is not assigned again at once.
-pub fn choose_dynamic(usage: &Usage, ports: &PortDemand, salt: u64) -> Option<Vec<u16>> {
+pub fn choose_dynamic(node: &Node, usage: &Usage, ports: &PortDemand, salt: u64) -> Option<Vec<u16>> {
     let mut chosen = choose_in_ranges(usage, ports).ok()?;
     if ports.dynamic == 0 {
         return Some(chosen);
     }
     let wanted = usize::from(ports.dynamic);
-    let first = *DYNAMIC_PORTS.start();
-    let size = u64::from(*DYNAMIC_PORTS.end() - first) + 1;
+    let (first, last) = node.dynamic_ports().into_inner();
+    let size = u64::from(last - first) + 1;
     let candidates = (0..size).map(|step| first + u16::try_from((salt % size + step) % size).unwrap_or(0));
     let mut dynamic: Vec<u16> = candidates.filter(|port| is_free(usage, ports, *port) && !chosen.contains(port)).take(wanted).collect();
     if dynamic.len() < wanted {

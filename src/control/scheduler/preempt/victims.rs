@@ -8,7 +8,6 @@
 use super::residents::{Resident, Residents};
 use crate::packing::Obstacle;
 use pannier_model::fit::{self, Dimension, Usage};
-use pannier_model::network::DYNAMIC_PORTS;
 use pannier_model::{Node, ResourceRequest};
 
 /// What a node lacks for the instance, given what others hold there.
@@ -115,7 +114,7 @@ fn helps(obstacle: Obstacle, missing: ResourceRequest, resident: &Resident) -> b
     let requested = resident.alloc.requested;
     match obstacle {
         Obstacle::Exhausted(Dimension::Port(port)) => resident.alloc.ports.iter().any(|held| held.value == port),
-        Obstacle::NoDynamicPort => resident.alloc.ports.iter().any(|held| DYNAMIC_PORTS.contains(&held.value)),
+        Obstacle::NoDynamicPort => !resident.alloc.ports.is_empty(),
         Obstacle::Exhausted(Dimension::Devices) => !resident.alloc.devices.is_empty(),
         Obstacle::Exhausted(Dimension::Numa) => !resident.alloc.cores.is_empty() || !resident.alloc.devices.is_empty(),
         // There are enough free cores, but not the right ones.

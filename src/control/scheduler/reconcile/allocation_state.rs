@@ -88,6 +88,10 @@ fn running(context: &Context<'_>, group: &TaskGroup, allocation: &Allocation, no
     if matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected) {
         return disconnected(context, group, allocation, node);
     }
+    // Its node ends it, and it then counts as failed.
+    if has_started(allocation) && !is_displaced && allocation.is_drained_single_attempt(context.job, node) {
+        return AllocationState::Live;
+    }
     // An instance that its node keeps trying holds its ports, so it has to stop before its replacement starts.
     if must_leave || (transition.force_reschedule && allocation.is_retrying()) {
         return AllocationState::Migrating;

@@ -61,13 +61,14 @@ impl Floors {
 }
 
 impl Server {
-    /// Turns autoscaling on if nothing has happened in this cluster yet. Called before the agent starts its node and its API.
-    pub async fn prepare_autoscaling(&self) -> Result<(), ServerError> {
+    /// Stores these settings, with autoscaling on, if nothing has happened in this cluster yet. Called before the agent starts its node and
+    /// its API.
+    pub async fn prepare_scheduler(&self, first: SchedulerConfig) -> Result<(), ServerError> {
         let state = self.store().load();
         let is_new =
             state.nodes().next().is_none() && state.jobs().next().is_none() && *state.scheduler_config() == SchedulerConfig::default();
         if is_new {
-            let config = SchedulerConfig { autoscaling: true, ..SchedulerConfig::default() };
+            let config = SchedulerConfig { autoscaling: true, ..first };
             self.propose(Command::SetSchedulerConfig { config, check_index: None }).await?;
         }
         Ok(())

@@ -395,7 +395,8 @@ fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -
         }
     }
     let no_reasons = Arc::default();
-    let assignments = changed.into_iter().filter_map(|row| assignment(state, row, &no_reasons)).collect();
+    let mut assignments: Vec<_> = changed.into_iter().filter_map(|row| assignment(state, row, &no_reasons)).collect();
+    limit_memory(state, &mut assignments);
     let volumes = (complete || state.volume_work_index() > after).then(|| server.volume_work(state, node));
     let volumes = volumes.filter(|work| !(complete && work.is_empty()));
     let downloads = (complete || state.table_index(Table::Downloads) > after).then(|| super::downloads::orders(state, node));
@@ -403,6 +404,14 @@ fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -
     let cluster_network = state.network_settings().is_some();
     let site = state.security().sites.nodes.get(&node).cloned();
     AssignmentBatch { index: state.index(), complete, assignments, volumes, downloads, cluster_network, site }
+}
+
+/// Neighbours with the same job keep sharing it, so that it is encoded once.
+fn limit_memory(state: &State, assignments: &mut [Assignment]) {
+    for same_job in assignments.chunk_by_mut(|one, other| Arc::ptr_eq(&one.job, &other.job)) {
+        let job = state.with_memory_limits_in_force(&same_job[0].job);
+        same_job.iter_mut().for_each(|assignment| assignment.job = Arc::clone(&job));
+    }
 }
 
 /// What a node gets for an allocation. `no_reasons` is the empty value that replaces the placement metrics.

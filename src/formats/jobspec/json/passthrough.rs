@@ -114,20 +114,11 @@ fn is_of_check(key: &str) -> bool {
     key.contains(".Checks[")
 }
 
-/// The warning for keys of a `vault` block that have no effect, because pannier's own variables replace Vault.
+/// The warning for keys of a `vault` block from before workload identities.
 fn without_effect(vault: &ConfigValue) -> Option<String> {
-    // Nomad's clients always write the name of the default cluster.
-    let is_set = |key: &str| vault.get(key).is_some_and(|value| !is_unset(&to_json(value)) && value.as_str() != Some("default"));
-    let named = [("Policies", "policies"), ("Role", "role"), ("Cluster", "cluster"), ("EntityAlias", "entity_alias")];
-    let keys: Vec<String> = named.iter().filter(|(key, _)| is_set(key)).map(|(_, name)| format!("`{name}`")).collect();
-    if keys.is_empty() {
-        return None;
-    }
-    let verb = if keys.len() == 1 { "has" } else { "have" };
-    Some(format!(
-        "{} {verb} no effect: no Vault is asked. The task's token reads the variables of this cluster below `secret`",
-        keys.join(", ")
-    ))
+    let is_set = |key: &str| vault.get(key).is_some_and(|value| !is_unset(&to_json(value)));
+    let (_, name) = [("Policies", "policies"), ("EntityAlias", "entity_alias")].into_iter().find(|(key, _)| is_set(key))?;
+    Some(format!("`{name}` has no effect: in Vault, the `role` decides what a task may read"))
 }
 
 /// The servers warn about `connect` blocks while the cluster network is off.

@@ -12,7 +12,10 @@ const SOCKETS: [&str; 2] = ["docker.sock", "podman.sock"];
 /// Limits the time for a group with very many tasks.
 const MAX_CYCLE_LENGTH: usize = 32;
 
-/// Keys that are accepted, and why they have no effect.
+/// The keys of [`WITHOUT_EFFECT`] that would protect the node. They are refused.
+const PROTECTING: [&str; 3] = ["apparmor_profile", "selinux_opts", "userns"];
+
+/// Keys without an effect, with the reason.
 const WITHOUT_EFFECT: [(&str, &str); 9] = [
     ("apparmor_profile", "containers get pannier's profile, unless `security_opt` has `apparmor=unconfined`"),
     ("init_path", "`init = true` runs pannier's own init"),
@@ -64,7 +67,11 @@ fn container(rules: &mut Rules<'_>, task: &Task) {
         let is_set =
             texts(task, key).iter().any(|text| !matches!((key, *text), (_, "") | ("userns", "host") | ("selinux_opts", "disable")))
                 || matches!(task.config.get(key), Some(ConfigValue::Int(_)));
-        rules.warn_if(is_set, &format!("config.{key}"), || format!("has no effect: {reason}"));
+        if PROTECTING.contains(&key) && !matches!(task.config.text(key), "unconfined") {
+            rules.reject_if(is_set, &format!("config.{key}"), || format!("cannot be obeyed, so remove it: {reason}"));
+        } else {
+            rules.warn_if(is_set, &format!("config.{key}"), || format!("has no effect: {reason}"));
+        }
     }
     let is_label = |option: &&str| option.split_once(['=', ':']).is_some_and(|(name, value)| name == "label" && value != "disable");
     if let Some(option) = texts(task, "security_opt").into_iter().find(is_label) {

@@ -105,7 +105,8 @@ pub fn validate(job: &Job) -> Vec<Problem> {
     affinities(&mut rules, &job.affinities);
     spreads(&mut rules, &job.spreads);
     templates(&mut rules);
-    if let Some(update) = &job.update {
+    // Only the groups' policies count. Nomad exports the job's own with zeros.
+    if let Some(update) = job.update.as_ref().filter(|update| job.groups.iter().any(|group| group.update.as_ref() == Some(update))) {
         policy::update(&mut rules.inside("update"), update);
     }
     passthrough::job(&mut rules, job);

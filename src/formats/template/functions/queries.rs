@@ -166,9 +166,6 @@ fn secret_arguments(arguments: &[Value]) -> Result<(String, Parameters), String>
     if path.is_empty() {
         return Err("the path of the secret is missing".to_owned());
     }
-    if path.contains('?') {
-        return Err("secrets are variables, which have no versions: remove `?` and what follows it from the path".to_owned());
-    }
     let mut parameters = Parameters::default();
     for index in 1..arguments.len() {
         let pair = text(arguments, index)?.split_once('=');

@@ -1,6 +1,6 @@
 //! Paths and names as authors write or compute them.
 
-use super::{check, check_errors, known, render_with};
+use super::{check, known, render_with};
 use crate::Options;
 
 #[test]
@@ -35,9 +35,4 @@ fn an_empty_path_gives_an_empty_value() {
         check(&[(&source, expected)]);
         assert_eq!(render_with(&source, &Options::default(), &known()).queries, [], "{call}");
     }
-}
-
-#[test]
-fn a_version_of_a_secret_is_refused_instead_of_awaited() {
-    check_errors(&[(r#"{{ secret "secret/data/db?version=2" }}"#, "no versions")]);
 }

@@ -18,5 +18,5 @@ routes! {
     Put "/v1/agent/program" AgentUpgrade Node + Program [node_id server_id sha256 downloaded] (Binary) agent::program::replace => "Restart an agent with the program in the request body";
     Put "/v1/agent/program/download" AgentUpgrade Node [node_id sha256 order] agent::program::download => "Let a node download the program of its upgrade from the servers";
     Put "/v1/agent/restrict-local" IssueCredentials Node [node_id server_id] agent::restrict_local => "Require a token from the users of an agent's machine who are not in the group pannier";
-    Get "/v1/metrics" MetricsRead Agent [format] -> Either<MetricsSummary, PlainText> = metrics::read => "The agent's metrics, as JSON or with format=prometheus";
+    Get "/v1/metrics" MetricsRead Node [format node_id] -> Either<MetricsSummary, PlainText> = metrics::read => "The metrics of this agent or of another node, as JSON or with format=prometheus";
 }

@@ -5,7 +5,8 @@ use crate::ApiError;
 use crate::call::Call;
 use crate::objects::namespaces;
 use pannier_auth::Principal;
-use pannier_model::{Job, MebiBytes};
+use pannier_model::Job;
+use pannier_model::workload_identity::VAULT_ATTRIBUTE;
 use pannier_state::State;
 
 /// Gives a job the form in which it is stored, so that an unchanged one equals its current version. Returns warnings.
@@ -21,11 +22,10 @@ pub fn complete(call: &Call, state: &State, job: &mut Job, has_pool: bool) -> Re
     if !has_pool {
         namespaces::use_default_pool(state, &job.key.namespace.clone(), job);
     }
-    let pool = state.node_pool(&job.node_pool).map(std::sync::Arc::as_ref);
-    let oversubscribes = state.scheduler_config().oversubscribes_memory_in(pool);
+    let oversubscribes = state.oversubscribes_memory_for(job);
     namespaces::count_memory_limits(state, job, oversubscribes);
     if !oversubscribes {
-        drop_memory_max(job, &mut warnings);
+        warnings.extend(memory_max_warnings(job));
     }
     crate::images::pin(state, job)?;
     if let Some(current) = state.job(&job.key) {
@@ -73,18 +73,26 @@ pub fn check_in_release(call: &Call, principal: &Principal, state: &State, job: 
     warnings.extend(super::releases::shared_tag_warnings(state, job));
     warnings.extend(call.api.server.release_warnings(state, job).map_err(ApiError::bad_request)?);
     warnings.extend(crate::scaling::job_warning(state, job));
+    warnings.extend(vault_role_warning(state, job));
     Ok(warnings)
 }
 
-/// Without memory oversubscription, `memory_max` has no effect. Removes it and adds a warning.
-fn drop_memory_max(job: &mut Job, warnings: &mut Vec<String>) {
-    for group in job.groups.iter_mut() {
-        for task in group.tasks.iter_mut().filter(|task| task.resources.memory_max > task.resources.memory) {
-            task.resources.memory_max = MebiBytes::ZERO;
-            warnings.push(format!(
-                "job.group[{}].task[{}].resources.memory_max: has no effect until memory oversubscription is enabled in the scheduler configuration, the cluster's or the node pool's",
+fn memory_max_warnings(job: &Job) -> impl Iterator<Item = String> {
+    job.groups.iter().flat_map(|group| {
+        group.tasks.iter().filter(|task| task.resources.memory_max > task.resources.memory).map(|task| {
+            format!(
+                "job.group[{}].task[{}].resources.memory_max: has no effect until memory oversubscription is enabled in the scheduler \
+                 configuration, the cluster's or the node pool's",
                 group.name, task.name,
-            ));
-        }
-    }
+            )
+        })
+    })
+}
+
+fn vault_role_warning(state: &State, job: &Job) -> Option<String> {
+    let mut tasks = job.groups.iter().flat_map(|group| group.tasks.iter().map(move |task| (group, task)));
+    let (group, task) = tasks.find(|(_, task)| task.vault().is_some_and(|vault| !vault.role.is_empty()))?;
+    let has_vault = state.nodes().any(|node| node.attributes.contains_key(VAULT_ATTRIBUTE));
+    let problem = "has no effect, because no node uses a Vault: the task reads the variables of this cluster; see `pannier docs vault`";
+    (!has_vault).then(|| format!("job.group[{}].task[{}].vault.role: {problem}", group.name, task.name))
 }

@@ -30,6 +30,11 @@ pub async fn read(call: Call) -> HandlerResult {
         Some("prometheus") => true,
         Some(other) => return Err(ApiError::bad_request(format!("unknown metrics format {other:?}"))),
     };
+    if let Some(named) = call.query.get("node_id")
+        && call.api.nodes.local().is_none_or(|node| node.node_id().to_string() != named)
+    {
+        return Err(ApiError::not_found("node not found; `node_id` needs the whole id"));
+    }
     let (api, principal, pretty) = (call.api.clone(), call.principal.clone(), call.query.pretty());
     let response = async move {
         let mut series = collect(&api).await;

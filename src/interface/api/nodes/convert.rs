@@ -37,7 +37,7 @@ pub fn stub(state: &State, node: &pannier_model::Node, fields: StubFields) -> No
         suspect: node.is_suspect,
         awaited: node.is_awaited(),
         drivers: drivers(node),
-        node_resources: fields.resources.then(|| (&node.resources).into()),
+        node_resources: fields.resources.then(|| node.into()),
         reserved_resources: fields.resources.then(|| (&node.resources).into()),
         last_drain: node.latest_drain().map(Into::into),
         site: node.site().unwrap_or_default().to_owned(),

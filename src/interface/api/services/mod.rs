@@ -40,12 +40,12 @@ fn names(state: &VisibleState, namespace: &Namespace, prefix: &str) -> Vec<Servi
     found.into_iter().map(|(namespace, services)| ServiceListStub { namespace: namespace.to_owned(), services }).collect()
 }
 
-/// Lists the instances whose checks pass. `health` can select others.
+/// Lists the instances that get traffic, as DNS does. `health` can select others.
 pub async fn read(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let name = call.parameter().to_owned();
     let namespace = call.query.namespace();
-    let wanted = Health::parse(call.query.get("health").unwrap_or_default())?;
+    let wanted = call.query.get("health").filter(|text| !text.is_empty()).map(Health::parse).transpose()?;
     let choice = call.query.get("choose").map(Choice::parse).transpose()?;
     let view = call.view_of_tables(&[Table::Services]).await?;
     call.rendered(&view, move |state| {
@@ -53,8 +53,12 @@ pub async fn read(call: Call) -> HandlerResult {
             Namespace::All => None,
             Namespace::One(namespace) => Some(&**namespace),
         };
-        let found = state.service_instances(&name, one).filter(|found| wanted.includes(found.instance.status));
-        let mut rows: Vec<ServiceRegistration> = found.map(|found| state.registration(found)).collect();
+        let all = state.service_instances(&name, one);
+        let found = match &wanted {
+            Some(wanted) => all.filter(|found| wanted.includes(found.instance.status)).collect(),
+            None => pannier_model::readiness::serving(all.map(|found| (state.readiness(found), found))),
+        };
+        let mut rows: Vec<ServiceRegistration> = found.into_iter().map(|found| state.registration(found)).collect();
         if let Some(choice) = &choice {
             choice.paginate(&mut rows);
             return Ok(Page { rows, next_token: None });
@@ -110,7 +114,7 @@ impl Health {
     fn parse(text: &str) -> Result<Self, ApiError> {
         use ServiceStatus::{Critical, Passing, Pending, Warning};
         Ok(Self(match text {
-            "" | "passing" => vec![Passing],
+            "passing" => vec![Passing],
             "warning" => vec![Passing, Warning],
             "any" => vec![Passing, Warning, Pending, Critical],
             other => return Err(ApiError::bad_request(format!("invalid health {other:?}: expected passing, warning or any"))),

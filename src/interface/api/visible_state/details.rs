@@ -104,7 +104,8 @@ impl VisibleState {
     /// With `with_job`, it has the job's specification if the principal may see that.
     pub(crate) fn allocation_in_full(&self, row: &Allocation, with_job: bool) -> api::Allocation {
         let with_job = with_job && self.reads_allocation(row);
-        let job = self.state.specification(&row.job).map(|job| if with_job { self.specification(job) } else { Cow::Borrowed(&**job) });
+        let job = self.state.specification(&row.job).map(|job| self.state.with_memory_limits_in_force(job));
+        let job = job.as_ref().map(|job| if with_job { self.specification(job) } else { Cow::Borrowed(&**job) });
         let mut full = crate::allocations::convert::full(row, job.as_deref(), with_job, Some(&self.verdict(row)));
         self.remove_hidden_allocations(&mut full.preempted_allocations);
         full.drain_warning = crate::allocations::convert::drain_warning(&self.state, row);

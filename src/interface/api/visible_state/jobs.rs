@@ -45,6 +45,11 @@ impl VisibleState {
         self.job_for(Capability::ReadJob, key)
     }
 
+    /// Whether the `memory_max` of this job has an effect.
+    pub fn oversubscribes_memory_for(&self, job: &Job) -> bool {
+        self.state.oversubscribes_memory_for(job)
+    }
+
     /// A job for which the principal has `capability`.
     pub fn job_for(&self, capability: Capability, key: &JobKey) -> Option<&Arc<Job>> {
         self.state.job(key).filter(|_| self.allows(capability, Resource::Job(key)))
@@ -200,5 +205,9 @@ impl VisibleState {
     pub fn service_instances<'a>(&'a self, name: &'a str, namespace: Option<&'a str>) -> impl Iterator<Item = FoundInstance<'a>> {
         let found = self.state.service_instances(name, namespace);
         found.filter(|found| self.allows(Capability::ReadServices, Resource::Job(&found.allocation.job.key)))
+    }
+
+    pub(crate) fn readiness(&self, found: FoundInstance<'_>) -> pannier_model::readiness::Readiness {
+        self.state.readiness(found)
     }
 }

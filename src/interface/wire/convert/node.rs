@@ -18,7 +18,7 @@ impl From<&pannier_model::Node> for Node {
             name: node.name.to_string(),
             http_addr: http_address(node),
             attributes: strings(&node.attributes),
-            node_resources: Some((&node.resources).into()),
+            node_resources: Some(node.into()),
             reserved_resources: Some((&node.resources).into()),
             resources: Some(amounts(node.resources.cpu, node.resources.memory, node.resources.disk)),
             reserved: Some(amounts(node.resources.reserved_cpu, node.resources.reserved_memory, node.resources.reserved_disk)),

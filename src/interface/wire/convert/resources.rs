@@ -8,11 +8,12 @@ use crate::types::resources::{
     NetworkPort, NetworkResource, NodeCpuResources, NodeDiskResources, NodeMemoryResources, NodeReservedCpu, NodeReservedNetworks,
     NodeReservedResources, NodeResources, Resources,
 };
-use pannier_model::network::DYNAMIC_PORTS;
 use pannier_model::{Allocation, AssignedPort, Task, TaskGroup};
 
-impl From<&pannier_model::NodeResources> for NodeResources {
-    fn from(resources: &pannier_model::NodeResources) -> Self {
+impl From<&pannier_model::Node> for NodeResources {
+    fn from(node: &pannier_model::Node) -> Self {
+        let resources = &node.resources;
+        let (min_dynamic_port, max_dynamic_port) = node.dynamic_ports().into_inner();
         Self {
             cpu: NodeCpuResources {
                 cpu_shares: signed(resources.cpu.0),
@@ -33,8 +34,8 @@ impl From<&pannier_model::NodeResources> for NodeResources {
                 })
                 .collect(),
             devices: resources.devices.iter().map(Into::into).collect(),
-            min_dynamic_port: *DYNAMIC_PORTS.start(),
-            max_dynamic_port: *DYNAMIC_PORTS.end(),
+            min_dynamic_port,
+            max_dynamic_port,
         }
     }
 }

@@ -34,7 +34,7 @@ impl AllocRunner {
     /// date.
     pub(super) fn take_facts(&mut self, name: &Text, facts: TaskFacts) {
         let Some(slot) = self.tasks.slots.get_mut(name) else { return };
-        let TaskFacts { env, network, templates, tokens, socket, digest } = facts;
+        let TaskFacts { env, network, templates, tokens, vault_token, socket, digest } = facts;
         slot.environment = Some(TaskEnvironment { env, network });
         slot.digest = digest;
         let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
@@ -48,6 +48,9 @@ impl AllocRunner {
         }
         if tokens.are_renewed() {
             slot.templates.spawn(tokens.renew(on_change.clone()));
+        }
+        if let Some(token) = vault_token {
+            slot.templates.spawn(token.watch(on_change.clone()));
         }
         if !templates.is_empty() {
             slot.templates.spawn(templates.watch(on_change, move |freshness| report(TaskReport::Outdated(freshness))));

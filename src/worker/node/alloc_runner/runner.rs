@@ -241,6 +241,9 @@ impl AllocRunner {
         self.ran_since = self.ran_since.or_else(|| self.tasks.slots.values().filter_map(|slot| slot.machine.state().started_at).min());
         // The journal may have a time from a clock that was ahead.
         self.ran_since = self.ran_since.map(|since| since.min(self.clock.now()));
+        if self.stop.is_none() && self.is_drained_single_attempt() && !self.is_over() {
+            self.stop = Some(KillReason::AllocationStopped("its node is drained, and its job allows no second attempt".to_owned()));
+        }
         self.judge_final_failure();
         self.decide();
         self.follow_schedule();
@@ -269,6 +272,11 @@ impl AllocRunner {
         self.release_when_over();
         self.report();
         self.start_drains();
+    }
+
+    fn is_drained_single_attempt(&self) -> bool {
+        let Assignment { allocation, job } = &self.assignment;
+        self.ran_since.is_some() && allocation.is_drained_single_attempt(job, &self.shared.node.load())
     }
 
     fn decide(&mut self) {
@@ -371,6 +379,9 @@ impl AllocRunner {
         self.proxies = Arc::default();
         self.shared.logs.note_end(self.id());
         self.shared.reverts.note_end(self.id());
+        if let Some((vault, group)) = self.shared.vault.as_ref().zip(self.group()) {
+            vault.end(&self.shared, self.id(), group);
+        }
         self.release_cache();
         let dirs = self.dirs.clone();
         self.work.spawn(async { drop(blocking::run(move || secrets_dir::unmount(dirs.root())).await) });

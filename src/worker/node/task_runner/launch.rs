@@ -37,6 +37,7 @@ use crate::storage::ephemeral_disk;
 use crate::tasks::secrets_dir;
 use crate::tasks::task_api;
 use crate::tasks::templates::TaskTemplates;
+use crate::tasks::vault::TaskToken;
 use crate::tasks::workload_tokens::TaskTokens;
 use crate::volumes::{self, ClaimedVolumes, TaskUser};
 use pannier_model::Text;
@@ -88,6 +89,7 @@ pub struct TaskFacts {
     pub network: Option<AttachedNetwork>,
     pub templates: TaskTemplates,
     pub tokens: TaskTokens,
+    pub vault_token: Option<TaskToken>,
     /// The socket for the API. `None` if the task cannot reach it, or if it could not be created.
     pub socket: Option<UnixListener>,
     /// What the tag of the task's image stood for. `None` if the job has the digest, or the image is from no registry.
@@ -184,9 +186,10 @@ pub async fn facts_of_running(request: LaunchRequest) -> Result<TaskFacts, Launc
     guest::reconnect(&request, &set_up).await;
     let SetUp { env, owner, network, .. } = set_up;
     let tokens = request.tokens(&env, owner.clone())?;
+    let vault_token = request.vault_token(owner.clone())?;
     let mut templates = request.templates(&env, owner, network.as_ref())?;
     templates.adopt();
-    Ok(TaskFacts { env, network, templates, tokens, socket: request.socket(), digest: request.digest() })
+    Ok(TaskFacts { env, network, templates, tokens, vault_token, socket: request.socket(), digest: request.digest() })
 }
 
 /// Creates the network of the task, unless it exists or is the host's.
@@ -246,8 +249,12 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     }
     Box::pin(inputs::fetch(request)).await?;
     Box::pin(super::settings::advance(request)).await;
-    if secrets::read(request, &set_up.env).await? {
+    if Box::pin(secrets::read(request, &set_up.env)).await? {
         set_up.env = request.describe(set_up.network.clone())?.env;
+    }
+    let mut vault_token = request.vault_token(set_up.owner.clone())?;
+    if let Some(token) = &mut vault_token {
+        set_up.env.extend(Box::pin(token.deliver(&request.events)).await?);
     }
     let mut tokens = request.tokens(&set_up.env, set_up.owner.clone())?;
     set_up.env.extend(tokens.deliver(&request.shared.followed, &request.events).await?);
@@ -301,7 +308,15 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     if let Err(error) = volumes.iter().chain([&plan.run_dir]).try_for_each(|path| ephemeral_disk::count_too(&request.dirs, path)) {
         tracing::warn!(task = %task.name, %error, "cannot limit what the container writes to its own files");
     }
-    let facts = TaskFacts { env: set_up.env, network: set_up.network, templates, tokens, socket: set_up.socket, digest: request.digest() };
+    let facts = TaskFacts {
+        env: set_up.env,
+        network: set_up.network,
+        templates,
+        tokens,
+        vault_token,
+        socket: set_up.socket,
+        digest: request.digest(),
+    };
     Ok((plan, Box::new(context), facts))
 }
 

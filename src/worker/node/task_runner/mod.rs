@@ -22,6 +22,7 @@ mod secret_artifacts;
 pub mod secrets;
 mod settings;
 mod start;
+mod vault_secrets;
 
 pub use machine::{Control, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
 pub use pannier_model::event_cause::EventCause;

@@ -1,4 +1,4 @@
-//! The `secret` blocks of a task. Each reads a variable at every start, and `${secret.NAME.ITEM}` refers to its items in `env`, `config`
+//! The `secret` blocks of a task. Each reads a variable or a secret of Vault at every start, and `${secret.NAME.ITEM}` refers to its items in `env`, `config`
 //! and `artifact`.
 
 use std::borrow::Cow;
@@ -14,6 +14,7 @@ use nix::sys::stat::Mode;
 use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
 use super::redaction::Redaction;
+use super::vault_secrets::{self, Items};
 use crate::offline::offline_cache::{MAX_FILE_BYTES, TaskCache, View, fallback_notice};
 use crate::storage::beneath;
 use crate::tasks::followed_data::Follower;
@@ -69,6 +70,7 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
         return Ok(false);
     }
     let subjects = subjects(request, task, env).map_err(|problem| LaunchFailure::permanent(FailureKind::Validation, problem))?;
+    let of_vault = vault_secrets::read(request, task, env).await?;
     let mut follower = Follower::new(Arc::clone(&request.shared.followed));
     let mut changes = follower.data().changes();
     let followed: BTreeSet<Subject> = subjects.values().map(|(subject, _)| subject.clone()).collect();
@@ -108,13 +110,13 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
         }
         if missing.is_empty() {
             cache.take(&follower.responses_for(&followed), View::InUse);
-            break values(task, &items).map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))?;
+            break values(task, &items, &of_vault).map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))?;
         }
         tokio::select! {
             _ = changes.changed() => {}
             () = &mut timeout, if !is_reported => {
                 let are_servers_away = follower.all().is_empty();
-                if are_servers_away && let Some(values) = last_values(task, &subjects, &cache)? {
+                if are_servers_away && let Some(values) = last_values(task, &subjects, &of_vault, &cache)? {
                     request.events.send(fallback_notice("secrets"));
                     break values;
                 }
@@ -132,7 +134,12 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
 }
 
 /// The values for a start without the servers: those of the versions in use, or else those of the previous start.
-fn last_values(task: &Task, subjects: &BTreeMap<&str, (Subject, String)>, cache: &TaskCache) -> Result<Option<Values>, LaunchFailure> {
+fn last_values(
+    task: &Task,
+    subjects: &BTreeMap<&str, (Subject, String)>,
+    of_vault: &BTreeMap<&str, Items>,
+    cache: &TaskCache,
+) -> Result<Option<Values>, LaunchFailure> {
     let mut items = BTreeMap::new();
     for (name, (subject, _)) in subjects {
         match cache.in_use(subject).as_deref() {
@@ -140,13 +147,14 @@ fn last_values(task: &Task, subjects: &BTreeMap<&str, (Subject, String)>, cache:
             _ => return Ok(cache.get().and_then(|cached| cached.secrets)),
         }
     }
-    values(task, &items).map(Some).map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))
+    values(task, &items, of_vault).map(Some).map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))
 }
 
 /// Like [`read`], but stores nothing, and waits only for the servers' response. If a value is missing, all references stay unresolved.
 pub(super) async fn peek(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Option<()> {
     let task = request.task().ok()?;
-    let subjects = subjects(request, task, env).ok().filter(|subjects| !subjects.is_empty())?;
+    let subjects =
+        subjects(request, task, env).ok().filter(|subjects| !subjects.is_empty() && subjects.len() == task.secret_blocks().len())?;
     let mut follower = Follower::new(Arc::clone(&request.shared.followed));
     let mut changes = follower.data().changes();
     follower.follow(subjects.values().map(|(subject, _)| subject.clone()).collect());
@@ -159,7 +167,7 @@ pub(super) async fn peek(request: &LaunchRequest, env: &BTreeMap<String, String>
         let Data::Variables(found) = &*data else { return None };
         items.insert(*name, found.first()?.clone());
     }
-    request.secrets.set(task, values(task, &items).ok()?);
+    request.secrets.set(task, values(task, &items, &BTreeMap::new()).ok()?);
     Some(())
 }
 
@@ -189,7 +197,7 @@ fn stored(request: &LaunchRequest) -> Option<Values> {
     Some(values)
 }
 
-/// The subject and the variable's path for the name of each block.
+/// The subject and the variable's path for the name of each block that reads a variable.
 fn subjects<'a>(
     request: &LaunchRequest,
     task: &'a Task,
@@ -215,16 +223,17 @@ fn subjects<'a>(
         };
         Ok((name, (subject, path)))
     };
-    task.secret_blocks().iter().map(subject).collect()
+    task.secret_blocks().iter().filter(|block| !vault_secrets::is_of_vault(request, task, block)).map(subject).collect()
 }
 
-/// The values of the task's references. `variables`: by the names of their blocks.
-fn values(task: &Task, variables: &BTreeMap<&str, VariableEntry>) -> Result<Values, String> {
+/// The values of the task's references. `variables` and `of_vault`: by the names of their blocks.
+fn values(task: &Task, variables: &BTreeMap<&str, VariableEntry>, of_vault: &BTreeMap<&str, Items>) -> Result<Values, String> {
     let mut values = Values::new();
     for SecretReference { text: reference, name, item } in task.secret_references() {
-        let Some(VariableEntry { namespace, path, items, .. }) = variables.get(name) else { continue };
+        let variable = variables.get(name);
+        let Some(items) = variable.map(|variable| &variable.items).or(of_vault.get(name)) else { continue };
         let value = items.get(item).ok_or_else(|| {
-            if let Some(problem) = paths::missing_site_item(namespace, path, item) {
+            if let Some(problem) = variable.and_then(|variable| paths::missing_site_item(&variable.namespace, &variable.path, item)) {
                 return problem;
             }
             let known: Vec<&str> = items.keys().map(String::as_str).collect();

@@ -9,4 +9,5 @@ pub(crate) mod task_api;
 pub(crate) mod task_runtime;
 pub(crate) mod task_user;
 pub(crate) mod templates;
+pub(crate) mod vault;
 pub(crate) mod workload_tokens;

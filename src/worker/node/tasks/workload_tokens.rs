@@ -21,6 +21,8 @@ use pannier_runtime::driver::EventSink;
 use pannier_util::backoff::Backoff;
 use pannier_util::random::random_u128;
 
+pub const VAULT_FILE: &str = "secrets/vault_token";
+
 const RETRY_BASE: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
@@ -59,7 +61,7 @@ struct Token {
 }
 
 impl TaskTokens {
-    /// Prepares the tokens. Fetches and writes nothing yet.
+    /// Prepares the tokens. Fetches and writes nothing yet. With a real Vault, the `vault` block gets no token of the cluster.
     pub fn of(
         task: &Task,
         cache: TaskCache,
@@ -67,6 +69,7 @@ impl TaskTokens {
         interpolation: &Interpolation<'_>,
         link: Arc<dyn NodeLink>,
         node: NodeId,
+        has_real_vault: bool,
     ) -> Result<Self, TemplateError> {
         let mut tokens = Vec::new();
         for block in task.identities().into_iter().filter(|block| block.env || block.file) {
@@ -85,12 +88,12 @@ impl TaskTokens {
                 name: TokenName::Identity(block.name),
             });
         }
-        if let Some(vault) = task.vault() {
+        if let Some(vault) = task.vault().filter(|_| !has_real_vault) {
             let namespace = (!vault.namespace.is_empty()).then(|| ("VAULT_NAMESPACE".to_owned(), vault.namespace.to_string()));
             tokens.push(Token {
                 name: TokenName::Vault,
                 env: vault.env.then(|| ("VAULT_TOKEN".to_owned(), namespace.into_iter().collect())),
-                file: if vault.file { Some(places.below("secrets/vault_token")?) } else { None },
+                file: if vault.file { Some(places.below(VAULT_FILE)?) } else { None },
                 on_renewal: OnRenewal::Nothing,
                 ttl: None,
                 due: None,
@@ -199,12 +202,17 @@ impl TaskTokens {
     fn write(&self, at: usize, text: &str) -> Result<(), TemplateError> {
         self.store(at, text);
         let Some(file) = &self.tokens[at].file else { return Ok(()) };
-        // A container can run as any user of its image. The node's other users cannot enter the directory.
-        let is_for_any_user = self.places.owner().is_none() && file.starts_with(Path::new(&*self.task).join(secrets_dir::NAME));
-        let mode = if is_for_any_user { 0o644 } else { 0o600 };
-        beneath::replace_beneath(self.places.alloc_dir(), file, text.as_bytes(), mode, self.places.owner())
-            .map_err(|source| TemplateError::Io { destination: file.display().to_string(), source })
+        write_file(&self.places, &self.task, file, text)
     }
+}
+
+/// Writes a token of `task`. `file` is relative to the allocation's directory.
+pub fn write_file(places: &Places, task: &str, file: &Path, text: &str) -> Result<(), TemplateError> {
+    // A container can run as any user of its image. The node's other users cannot enter the directory.
+    let is_for_any_user = places.owner().is_none() && file.starts_with(Path::new(task).join(secrets_dir::NAME));
+    let mode = if is_for_any_user { 0o644 } else { 0o600 };
+    beneath::replace_beneath(places.alloc_dir(), file, text.as_bytes(), mode, places.owner())
+        .map_err(|source| TemplateError::Io { destination: file.display().to_string(), source })
 }
 
 fn header_of(token: &str) -> String {
@@ -244,7 +252,7 @@ mod tests {
         let interpolation = Interpolation { env: &env, node: &node, region: "global" };
         let followed = FollowedData::default();
         let cache = followed.cache().task(AllocId(1), task.name.clone());
-        let mut tokens = TaskTokens::of(&task, cache, places, &interpolation, Arc::clone(&servers) as _, node.id).unwrap();
+        let mut tokens = TaskTokens::of(&task, cache, places, &interpolation, Arc::clone(&servers) as _, node.id, false).unwrap();
         std::fs::create_dir(dir.path().join(&*task.name)).unwrap();
         let env = tokens.deliver(&followed, &EventSink::default()).await.unwrap();
         assert_eq!(env.keys().collect::<Vec<_>>(), ["NOMAD_TOKEN", "VAULT_NAMESPACE", "VAULT_TOKEN"]);

@@ -82,6 +82,10 @@ impl DriverRegistry {
         self.drivers.insert(driver.name(), driver);
     }
 
+    pub fn retain(&mut self, is_offered: impl Fn(&str) -> bool) {
+        self.drivers.retain(|name, _| is_offered(name));
+    }
+
     pub fn get(&self, name: &str) -> Option<&Arc<dyn TaskDriver>> {
         self.drivers.get(name)
     }

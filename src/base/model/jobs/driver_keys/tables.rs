@@ -201,7 +201,7 @@ const DOCKER: &[Key] = &[
 
 /// Keys that Nomad's podman driver calls differently, or whose values have another type.
 const PODMAN_ALIASES: &[Key] = &[
-    key("apparmor_profile", Text, "Has no effect."),
+    key("apparmor_profile", Text, "Not supported: containers get the profile of pannier."),
     key(
         "auth",
         Blocks(&[
@@ -224,11 +224,11 @@ const PODMAN_ALIASES: &[Key] = &[
     key("memory_reservation", Text, "Has no effect. Use `memory` in `resources` instead."),
     key("memory_swap", Text, "Has no effect."),
     key("memory_swappiness", Integer, "Has no effect."),
-    key("selinux_opts", Texts, "Has no effect."),
+    key("selinux_opts", Texts, "Only `disable`: containers have no SELinux labels."),
     key("shm_size", Text, "Size of `/dev/shm` in bytes."),
     key("socket", Text, "Has no effect: no podman service is used."),
     key("tmpfs", Texts, "Directories of the container to keep in memory."),
-    key("userns", Text, "Has no effect: containers have no user namespaces."),
+    key("userns", Text, "Only `host`: containers have no user namespaces."),
     key("working_dir", Text, "Working directory of the program; by default the image's."),
 ];
 

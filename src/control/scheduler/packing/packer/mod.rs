@@ -237,7 +237,7 @@ impl<'a> Packer<'a> {
         let requested = self.fleet.effective_request(ord, self.demand.requested);
         let salt = split_mix(self.demand.salt ^ split_mix(u64::from(ord.0)) ^ (u64::from(candidate.collisions) << 32));
         let usage = self.fleet.usage(ord);
-        let dynamic = ports::choose_dynamic(usage, &self.demand.ports, salt)?;
+        let dynamic = ports::choose_dynamic(self.fleet.node(ord), usage, &self.demand.ports, salt)?;
         let (cores, choice) = self.choose_parts(ord, usage).ok()?;
         let grant = Grant {
             requested,

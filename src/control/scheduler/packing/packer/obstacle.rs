@@ -101,7 +101,7 @@ impl Packer<'_> {
         if let Some(port) = ports::first_collision(usage, &self.demand.ports) {
             return Some(Obstacle::Exhausted(Dimension::Port(port)));
         }
-        if ports::choose_dynamic(usage, &self.demand.ports, 0).is_none() {
+        if ports::choose_dynamic(self.fleet.node(ord), usage, &self.demand.ports, 0).is_none() {
             return Some(Obstacle::NoDynamicPort);
         }
         self.choose_parts(ord, usage).err().map(Obstacle::Exhausted)

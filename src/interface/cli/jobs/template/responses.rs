@@ -96,7 +96,7 @@ impl ClusterResponses {
                     .map_or(QueryResponse::Nothing, |value| QueryResponse::Text(value.into_bytes().into()))
             }
             Query::Keys { prefix, .. } => QueryResponse::Keys(self.keys(&paths::variables_of_keys(prefix)).await?.into()),
-            Query::Secret { path, parameters } if parameters.0.is_empty() => {
+            Query::Secret { path, parameters } if parameters.0.is_empty() && !path.contains('?') => {
                 let found = self.variable(&paths::variable_of_secret(path), None).await?;
                 found.map_or(QueryResponse::Nothing, |(_, items)| QueryResponse::Secret(Arc::new(paths::secret(&items))))
             }

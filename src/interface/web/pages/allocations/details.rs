@@ -26,7 +26,8 @@ pub async fn usage(context: &PageContext, row: &Allocation, group: Option<&TaskG
     let restarts = row.task_states.values().filter_map(|task| task.last_restart);
     let markers: Vec<Marker> = restarts.map(|at| Marker { at, label: "restart".to_owned(), is_failure: false }).collect();
     let (cpu, memory) = (row.requested.cpu.0, row.requested.memory.0);
-    let limit = group.map(|group| group.memory_max().0).filter(|limit| *limit > memory);
+    let is_in_force = context.state.job(&row.job.key).is_some_and(|job| context.state.oversubscribes_memory_for(job));
+    let limit = group.filter(|_| is_in_force).map(|group| group.memory_max().0).filter(|limit| *limit > memory);
     let chart = |title, unit, metric, reserved: u64, limit: Option<u64>| {
         let mut chart = usage.chart(title, unit, &[("used", Style::Used, metric)], &markers);
         let used = chart.series[0].values.clone();

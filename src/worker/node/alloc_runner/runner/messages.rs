@@ -219,7 +219,12 @@ impl AllocRunner {
             TaskReport::TemplateChanged(ChangeAction::Signal(signal)) => TaskInput::Signal(signal),
             TaskReport::TemplateChanged(ChangeAction::Script(script)) => return self.run_change_script(name, script),
             TaskReport::ScriptEnded { script, problem } => change_script::outcome(&script, problem),
-            TaskReport::Exited(exit) => TaskInput::Exited(exit),
+            TaskReport::Exited(exit) => {
+                if exit.oom_killed {
+                    *pannier_util::sync::lock(&self.shared.memory_kills).entry((self.id(), name.clone())).or_default() += 1;
+                }
+                TaskInput::Exited(exit)
+            }
             TaskReport::NetworkReplaced => TaskInput::Restart(RestartReason::Network),
             TaskReport::Drained => TaskInput::Drained,
             TaskReport::Failing(reason) => TaskInput::Unhealthy(reason),

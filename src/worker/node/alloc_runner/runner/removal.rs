@@ -20,6 +20,7 @@ impl AllocRunner {
     /// The journal's entry goes last, because only it lets the next agent finish the removal.
     pub(super) async fn remove(&mut self) -> bool {
         self.release_cache();
+        pannier_util::sync::lock(&self.shared.memory_kills).retain(|(allocation, _), _| *allocation != self.id());
         while self.work.join_next().await.is_some() {}
         if let Err(error) = self.remove_files().await {
             tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; the agent's next start tries again");

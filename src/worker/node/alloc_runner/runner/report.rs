@@ -99,6 +99,9 @@ impl AllocRunner {
         if over && self.stop == Some(KillReason::RanTooLong) {
             return (AllocClientStatus::Failed, "Ran for longer than max_run_duration".into());
         }
+        if over && self.is_drained_single_attempt() && self.group().is_some_and(|group| was_cut_short(group, task_states)) {
+            return (AllocClientStatus::Failed, "Stopped by a drain; its job allows no second attempt".into());
+        }
         if over && let Some(Err(error)) = &self.outputs {
             return (AllocClientStatus::Failed, error.message().into());
         }
@@ -136,4 +139,11 @@ impl AllocRunner {
 
 fn passing_services(update: &AllocationUpdate) -> usize {
     update.endpoints.clone().with_healthchecks().services.iter().filter(|service| service.status == ServiceStatus::Passing).count()
+}
+
+/// Whether a task that decides about the group's result has not ended by itself.
+fn was_cut_short(group: &TaskGroup, states: &BTreeMap<Text, TaskState>) -> bool {
+    let has_leader = group.tasks.iter().any(|task| task.leader);
+    let deciding = group.main_tasks().filter(|task| task.leader || !has_leader).filter_map(|task| states.get(&task.name));
+    deciding.flat_map(|state| &state.events).any(|event| *event.kind == *pannier_model::event_kind::KILLED)
 }

@@ -16,7 +16,8 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let count = u16::try_from(cores.len()).unwrap_or(u16::MAX).max(1);
     let frequency = frequency(&cpuinfo);
     let total = config.cpu_total_compute.unwrap_or(MegaHertz(frequency * u64::from(count)));
-    let reservable: Vec<u16> = cores.into_iter().filter(|core| !config.reserved.cores.contains(core)).collect();
+    let is_offered = |core: &u16| config.reservable_cores.is_empty() || config.reservable_cores.contains(core);
+    let reservable: Vec<u16> = cores.into_iter().filter(|core| is_offered(core) && !config.reserved.cores.contains(core)).collect();
 
     facts.set("cpu.arch", architecture());
     facts.set("kernel.arch", std::env::consts::ARCH);

@@ -18,6 +18,7 @@ use std::sync::atomic::Ordering;
 
 use super::node_meta;
 use crate::config::NodeConfig;
+use pannier_model::network::{DYNAMIC_PORTS, DYNAMIC_PORTS_ATTRIBUTE};
 use pannier_model::node::{KEPT_DISKS, OPEN_TO_LOCAL_USERS, UNCLAIMED_FILES};
 use pannier_model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
 use pannier_runtime::driver::TaskDriver;
@@ -58,6 +59,13 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
     facts.set(pannier_model::attributes::REGION, &config.region);
     if config.download_before_stop {
         facts.set(pannier_model::download::ATTRIBUTE, &true);
+    }
+    facts.set(pannier_model::single_attempt::ATTRIBUTE, &true);
+    if config.vault.enabled {
+        facts.set(pannier_model::workload_identity::VAULT_ATTRIBUTE, &config.vault.address);
+    }
+    if config.dynamic_ports != DYNAMIC_PORTS {
+        facts.set(DYNAMIC_PORTS_ATTRIBUTE, &format!("{}-{}", config.dynamic_ports.start(), config.dynamic_ports.end()));
     }
     add_local_access(&mut facts, config);
     if config.metered_link {

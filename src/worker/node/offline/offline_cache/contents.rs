@@ -43,6 +43,9 @@ pub struct TaskData {
     pub secrets: Option<BTreeMap<String, String>>,
     /// The files that its artifacts put into `secrets`, which a reboot empties.
     pub artifacts: Option<Arc<Vec<CachedFile>>>,
+    /// Its token and secrets from a real Vault, as JSON.
+    #[serde(default)]
+    pub vault: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

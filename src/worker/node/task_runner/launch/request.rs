@@ -18,6 +18,7 @@ use crate::tasks::interpolate::Interpolation;
 use crate::tasks::task_api;
 use crate::tasks::task_user;
 use crate::tasks::templates::{Access, Places, Scope, TaskTemplates};
+use crate::tasks::vault::{Session, TaskToken};
 use crate::tasks::workload_tokens::TaskTokens;
 use crate::volumes;
 use pannier_model::run_text::Literal;
@@ -119,7 +120,25 @@ impl LaunchRequest {
         let node = self.shared.node.load();
         let interpolation = Interpolation { env, node: &node, region: &self.shared.config.region };
         let places = Places::new(self.dirs.root(), &self.task, owner);
-        Ok(TaskTokens::of(self.task()?, self.cache(), places, &interpolation, Arc::clone(&self.shared.link), node.id)?)
+        let link = Arc::clone(&self.shared.link);
+        Ok(TaskTokens::of(self.task()?, self.cache(), places, &interpolation, link, node.id, self.shared.vault.is_some())?)
+    }
+
+    /// `None` unless the task has a `vault` block, and the node a real Vault.
+    pub(in crate::task_runner) fn vault_session(&self) -> Result<Option<Arc<Session>>, LaunchFailure> {
+        let Some(vault) = &self.shared.vault else { return Ok(None) };
+        let task = self.task()?;
+        if let Some(block) = task.vault().filter(|block| !block.cluster.is_empty()) {
+            return Err(invalid(format!(
+                "the node has no Vault with the name {:?}: remove `cluster` from the `vault` block",
+                block.cluster
+            )));
+        }
+        Ok(vault.session(&self.shared, self.assignment.allocation.id, task))
+    }
+
+    pub(super) fn vault_token(&self, owner: Option<Credentials>) -> Result<Option<TaskToken>, LaunchFailure> {
+        Ok(self.vault_session()?.map(|session| TaskToken::new(session, Places::new(self.dirs.root(), &self.task, owner))))
     }
 
     pub(super) fn templates(
@@ -136,6 +155,7 @@ impl LaunchRequest {
             places: Places::new(self.dirs.root(), &self.task, owner),
             ran_before: self.ran_before,
             cache: self.cache(),
+            vault: self.vault_session()?,
             bridge: network
                 .and_then(|network| network.made.interface.as_ref()?.gateway)
                 .map(|gateway| BridgePlace { allocation: self.assignment.allocation.id, gateway }),

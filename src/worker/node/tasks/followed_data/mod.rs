@@ -132,6 +132,11 @@ impl FollowedData {
 
     fn invalidate_lookups(&self) {
         self.entries().values_mut().for_each(|entry| entry.lookup = None);
+        self.note_change();
+    }
+
+    /// Makes all templates render again. Data from other sources than the servers needs that, too.
+    pub(crate) fn note_change(&self) {
         self.changed.send_modify(|count| *count += 1);
     }
 

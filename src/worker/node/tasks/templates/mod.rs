@@ -23,6 +23,7 @@ use crate::offline::offline_cache::{TaskCache, View, fallback_notice};
 use crate::storage::beneath;
 use crate::tasks::followed_data::{FollowedData, Follower};
 use crate::tasks::interpolate::Interpolation;
+use crate::tasks::vault::{self, Reader, Request, Session};
 use pannier_model::task::Template;
 use pannier_model::{ConfigValue, Node, Task, TaskGroup, Text, event_kind, site};
 use pannier_rpc::node_data::{Data, Subject};
@@ -79,6 +80,8 @@ pub struct Scope {
     /// Whether the task ran on this node before.
     pub ran_before: bool,
     pub cache: TaskCache,
+    /// `None`: variables answer the queries for secrets.
+    pub vault: Option<Arc<Session>>,
     /// `None` if the task has the node's network.
     pub bridge: Option<BridgePlace>,
 }
@@ -116,6 +119,7 @@ struct Rendering {
     subjects: BTreeSet<Subject>,
     /// See [`TaskTemplates::settings`].
     settings: BTreeSet<Subject>,
+    of_vault: BTreeSet<Request>,
 }
 
 impl Rendering {
@@ -161,6 +165,7 @@ impl TaskTemplates {
         let mut timeout = std::pin::pin!(self.follower.data().start_timeout());
         let mut versions = self.follower.data().cache().version_changes();
         let mut has_timed_out = false;
+        let mut reported = None;
         loop {
             changes.mark_unchanged();
             let mut rendered = self.render(View::InUse);
@@ -173,6 +178,10 @@ impl TaskTemplates {
             if missing.is_empty() {
                 self.scope.cache.take(&self.newest_settings(), View::InUse);
                 return self.write_all(texts, events);
+            }
+            if let Some(problem) = self.vault_problem(&missing).filter(|problem| Some(problem) != reported.as_ref()) {
+                events.send(problem.clone());
+                reported = Some(problem);
             }
             // A start that waits for an item does not fail, so no further start would take the correction.
             let newest = self.newest_settings();
@@ -189,15 +198,29 @@ impl TaskTemplates {
                         self.follower.accept_old();
                     }
                     let (_, missing) = self.render(View::InUse)?;
-                    events.send(if missing.is_empty() { fallback_notice("data for templates") } else { missing_text(&missing) });
+                    if self.vault_problem(&missing).is_none() {
+                        events.send(if missing.is_empty() { fallback_notice("data for templates") } else { missing_text(&missing) });
+                    }
                 }
             }
         }
     }
 
+    /// The event for the first query that Vault has failed to answer.
+    fn vault_problem(&self, missing: &BTreeSet<Query>) -> Option<String> {
+        let session = self.scope.vault.as_ref()?;
+        missing.iter().find_map(|query| Some(format!("Missing: {query} ({})", session.problem(&vault::request_of(query)?)?)))
+    }
+
     /// Renders all templates. Returns the texts and the queries without a response. Follows the data that the templates ask for.
     fn render(&mut self, view: View) -> Result<(Vec<Vec<u8>>, BTreeSet<Query>), TemplateError> {
-        let Rendering { texts, missing, failed, subjects, settings } = self.try_render(view);
+        let Rendering { texts, missing, failed, subjects, settings, of_vault } = self.try_render(view);
+        // A rendering that lacks data may not have reached all its queries, and Vault would issue their secrets a second time.
+        match &self.scope.vault {
+            Some(session) if missing.is_empty() && failed.is_none() => session.replace(Reader::Templates, of_vault),
+            Some(session) => session.add(Reader::Templates, of_vault),
+            None => {}
+        }
         self.follower.follow(subjects);
         self.settings = settings;
         if missing.is_empty() && failed.is_none() {
@@ -213,14 +236,28 @@ impl TaskTemplates {
     /// Renders all templates with the data that is already followed. `view` applies to those that restart the task.
     fn try_render(&self, view: View) -> Rendering {
         let Scope { node, access, environment, places, cache, bridge, .. } = &self.scope;
+        let vault = self.scope.vault.as_deref();
         let mut rendering = Rendering::default();
         for template in &self.templates {
             let view = template.restarts_task().then_some(view);
             let required_of_site = &template.required_of_site;
-            let responses =
-                TaskResponses { data: &self.follower, cache, view, node, access, environment, places, required_of_site, bridge: *bridge };
+            let responses = TaskResponses {
+                data: &self.follower,
+                cache,
+                view,
+                node,
+                access,
+                environment,
+                places,
+                required_of_site,
+                bridge: *bridge,
+                vault,
+            };
             let rendered = template.parsed.render(&responses);
-            for subject in rendered.queries.iter().flat_map(|query| subjects_of(query, access)) {
+            let request_of = |query: &Query| vault.and_then(|_| vault::request_of(query));
+            rendering.of_vault.extend(rendered.queries.iter().filter_map(request_of));
+            for subject in rendered.queries.iter().filter(|query| request_of(query).is_none()).flat_map(|query| subjects_of(query, access))
+            {
                 if access.rejection(&subject).is_some() {
                     continue;
                 }
@@ -420,6 +457,7 @@ mod tests {
             places: Places::new(dir, "web", None),
             ran_before: false,
             bridge: None,
+            vault: None,
             cache: data.cache().task(pannier_model::AllocId(1), task.name.clone()),
         };
         TaskTemplates::prepare(group, task, scope, &data)?.render_first(&EventSink::default()).await

@@ -16,6 +16,7 @@ use super::socket_address;
 use crate::offline::offline_cache::{TaskCache, View};
 use crate::storage::beneath;
 use crate::tasks::followed_data::Follower;
+use crate::tasks::vault::{self, Session};
 use pannier_model::{Node, Text, attributes};
 use pannier_rpc::node_data::{ALL_NODES, CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
 use pannier_template::{Query, QueryResponse, Responses, ServiceInstance, ServiceName, paths};
@@ -37,6 +38,7 @@ pub struct TaskResponses<'a> {
     /// The items that the site's variable must have. Only the template of `site_env` has any, and it reads nothing else.
     pub required_of_site: &'a [String],
     pub bridge: Option<BridgePlace>,
+    pub vault: Option<&'a Session>,
 }
 
 /// The subjects to follow for a query.
@@ -66,7 +68,7 @@ fn subject_of(query: &Query, access: &Access) -> Option<Subject> {
         Query::Keys { prefix, .. } => {
             Some(Subject::KeysBelow { namespace: namespace.clone(), path: paths::variables_of_keys(prefix).into() })
         }
-        Query::Secret { path, parameters } if parameters.0.is_empty() => {
+        Query::Secret { path, parameters } if parameters.0.is_empty() && !path.contains('?') => {
             Some(Subject::Secret { namespace: namespace.clone(), path: paths::variable_of_secret(path).into() })
         }
         Query::Node { name: Some(name), .. } => Some(Subject::Node { name: name.as_str().into() }),
@@ -81,6 +83,9 @@ fn in_namespace(other: &Option<String>, own: &Text) -> Text {
 
 impl Responses for TaskResponses<'_> {
     fn response(&self, query: &Query) -> Option<QueryResponse> {
+        if let Some((session, request)) = self.vault.and_then(|session| Some((session, vault::request_of(query)?))) {
+            return session.answer(&request);
+        }
         if let Some(subject) = subject_of(query, self.access) {
             if let Some(reason) = self.access.rejection(&subject) {
                 return Some(QueryResponse::Refused(reason));
@@ -104,6 +109,9 @@ impl Responses for TaskResponses<'_> {
                     Ok(text) => QueryResponse::Text(text.into_bytes().into()),
                     Err(problem) => QueryResponse::Refused(format!("sockaddr {expression:?}: {problem}")),
                 }
+            }
+            Query::Secret { .. } | Query::Secrets { .. } | Query::Certificate { .. } => {
+                QueryResponse::Refused(format!("{query} needs a real Vault, and a `vault` block in the task; see `pannier docs vault`"))
             }
             other => QueryResponse::Refused(format!("pannier has no data for {other} yet")),
         })
