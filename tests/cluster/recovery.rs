@@ -244,6 +244,26 @@ fn nodes_return_to_a_recovered_server_as_the_backup_knows_them() {
     assert!(lose_server(&mut cluster, &["-new-authority"]).contains("token join create"));
     cluster.wait("the advice", |cluster| cluster.get("/v1/alerts").to_string().contains("Join it with a new token"));
     assert_ne!(authority(), kept_authority);
+    cluster.cli("s1", &["operator", "resume"]);
+    cluster.cli_refused("s1", &["operator", "backup", "run"]);
+}
+
+#[test]
+fn a_recovery_after_a_theft_does_not_derive_its_authority_from_the_old_secret() {
+    let Some(mut cluster) = Cluster::new("theft", &["s1"]) else { return };
+    cluster.configure("server { encrypt = \"AAAAAAAAAAAAAAAAAAAAAA==\" }\n");
+    cluster.bootstrap("s1");
+    let kept = tempfile::tempdir().unwrap();
+    let [state, key] = ["state", "key"].map(|name| kept.path().join(name).to_str().unwrap().to_owned());
+    let data_dir = cluster.agent("s1").data_dir();
+    cluster.cli("s1", &["operator", "snapshot", "save", &state]);
+    fs::copy(data_dir.join("server/tls/seal.key"), &key).unwrap();
+    let stolen = fs::read(data_dir.join("server/tls/ca.pem")).unwrap();
+    cluster.kill("s1");
+    cluster.cli("s1", &recover(&data_dir, &["-yes", "-new-authority", "-seal-key", &key, &state]));
+    cluster.start("s1");
+    cluster.get("/v1/status/leader");
+    assert_ne!(fs::read(data_dir.join("server/tls/ca.pem")).unwrap(), stolen);
 }
 
 #[test]

@@ -25,6 +25,9 @@ use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsContext, write_private};
 use pannier_util::clock::Timestamp;
 
+/// This file says that others may know the secrets of the lost servers, which include `encrypt` and the password of their backups.
+pub const COMPROMISED: &str = "server/recovered-after-theft";
+
 /// While this file is in the data directory, a start creates a cluster with the state in it.
 pub const FETCHED_STATE: &str = "server/recovered-state";
 
@@ -145,6 +148,9 @@ pub async fn prepare(data_dir: &Path, backup: &StateBackup) -> Result<Option<Pat
     if let Some(members) = &backup.members {
         write_private(&data_dir.join(FETCHED_MEMBERS), &members.encoded)?;
     }
+    if backup.is_compromised {
+        write_private(&data_dir.join(COMPROMISED), b"")?;
+    }
     write_private(&data_dir.join(FETCHED_STATE), &state)?;
     File::open(data_dir).and_then(|opened| opened.sync_all()).map_err(failed)?;
     Ok(aside)
@@ -172,6 +178,9 @@ pub async fn finish(server: &Arc<Server>, data_dir: &Path) -> Result<(), AgentEr
         return Ok(());
     }
     server.restore_state(fs::read(&path).map_err(failed)?).await.map_err(|error| AgentError::System(error.to_string()))?;
+    if data_dir.join(COMPROMISED).exists() {
+        server.disable_state_backups().await.map_err(|error| AgentError::System(error.to_string()))?;
+    }
     if data_dir.join(FETCHED_MEMBERS).exists() {
         fs::remove_file(data_dir.join(FETCHED_MEMBERS)).map_err(failed)?;
     }

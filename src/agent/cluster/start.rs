@@ -282,6 +282,8 @@ async fn enter(
     }
     let new_authority = match recovery::fetched_members(data_dir)?.zip(directory.earlier_seal_key()?) {
         Some((saved, seal_key)) => trust::recover_authority(id, addresses, &saved, seal_key, Timestamp::now())?,
+        // The same `encrypt` would give the same authority again.
+        None if data_dir.join(recovery::COMPROMISED).exists() => trust::create_authority(id, addresses, None, Timestamp::now())?,
         None => trust::create_authority(id, addresses, secret, Timestamp::now())?,
     };
     directory.save_new_cluster(&new_authority)?;

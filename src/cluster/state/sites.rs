@@ -9,6 +9,7 @@ use crate::{Change, State};
 use pannier_model::security::Identity;
 use pannier_model::site::Site;
 use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::{Allocation, TaskRunState};
 use pannier_model::{Job, Node, NodeId, NodeStatus, Text, Volume, VolumeId};
 use pannier_util::shell::quoted;
 
@@ -108,11 +109,15 @@ impl State {
         }
         let closed_at = *site.retired.get(&volume.node)?;
         let was_tried = row.last_run.as_ref().is_some_and(|last| last.started_at >= closed_at);
+        // A box that was offline at the closure still runs its tasks when it returns, although their allocations count as lost.
+        let has_running_task = |row: &Allocation| row.task_states.values().any(|task| task.state == TaskRunState::Running);
+        let is_written =
+            || self.allocations_on_node(volume.node).any(|row| has_running_task(row) && self.requests_for(row, volume).next().is_some());
         Some(if was_tried && row.has_saved() {
             FinalBackup::Saved
         } else if !self.is_box_ready(volume.node) {
             FinalBackup::AwaitsBox
-        } else if !self.volume_users(volume).is_empty() {
+        } else if !self.volume_users(volume).is_empty() || is_written() {
             FinalBackup::AwaitsStop
         } else if was_tried {
             FinalBackup::Failed

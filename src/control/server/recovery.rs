@@ -13,6 +13,8 @@ use super::{Server, ServerError};
 use crate::variables::root_keys;
 use pannier_codec::{CodecError, Persisted};
 use pannier_model::security::{SavedMembers, SecurityChange};
+use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_state::objects::Write;
 use pannier_model::{Node, NodeStatus};
 use pannier_raft::Raft;
 use pannier_state::command::Request;
@@ -73,6 +75,19 @@ pub(super) fn keep_sites(saved: &mut State, current: &State) -> bool {
 pub fn opens_variables(key: &SealKey, saved: &[u8]) -> Result<bool, ServerError> {
     let state = snapshot::decode(saved).map_err(|error| ServerError::Invalid(vec![format!("the state cannot be read: {error}")]))?;
     Ok(state.root_keys().next_back().is_none_or(|row| root_keys::open(key, row).is_ok()))
+}
+
+impl Server {
+    /// Removes the schedule and the secrets of the state's backups. A pause after a recovery stays.
+    pub async fn disable_state_backups(&self) -> Result<(), ServerError> {
+        let state = self.store().load();
+        let Some(row) = state.object::<Backups>(&BackupSubject::Cluster) else { return Ok(()) };
+        let write = match row.is_paused {
+            true => Write::put(Backups { restored_at: row.restored_at, ..Backups::paused() }),
+            false => Write::<Backups>::delete(BackupSubject::Cluster),
+        };
+        self.propose(write.into()).await.map(drop)
+    }
 }
 
 pub(super) fn describe_awaited(state: &State, node: pannier_model::NodeId) -> &'static str {

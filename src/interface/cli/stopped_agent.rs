@@ -44,6 +44,8 @@ pub struct StateBackup {
     pub seal_key: Vec<u8>,
     /// Without them, the recovered cluster has a new authority.
     pub members: Option<BackupMembers>,
+    /// Whether others may know the secrets of the lost servers.
+    pub is_compromised: bool,
 }
 
 pub struct BackupMembers {

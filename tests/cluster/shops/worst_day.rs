@@ -9,7 +9,9 @@ use serde_json::json;
 use super::{Shops, service_with_data};
 
 /// It sells all the time, and each sale is on the disk before the next one.
-const TILL: &str = "sale=$(busybox wc -l < /state/sales); while sleep 0.2; do sale=$((sale + 1)); echo $sale >> /state/sales; done";
+/// It needs some time for a last sale when it is stopped.
+const TILL: &str = "sale=$(busybox wc -l < /state/sales); trap 'sleep 3; echo $((sale + 1)) >> /state/sales; exit' TERM; \
+                    while sleep 0.2; do sale=$((sale + 1)); echo $sale >> /state/sales; done";
 
 const RARELY: &str = "30 2 29 2 *";
 

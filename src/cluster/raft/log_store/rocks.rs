@@ -40,6 +40,9 @@ pub(super) struct Rocks {
 impl Rocks {
     /// Opens or creates the database and checks that the log is complete.
     pub(super) fn open(path: &Path) -> Result<(Self, Recovered), RaftError> {
+        if let Some(file) = torn_write::damaged_file(path).map_err(|source| RaftError::io(path, source))? {
+            return Err(open_error(path, format!("Corruption: {} has a damaged record before intact ones", file.display())));
+        }
         let db = open_database(path).or_else(|error| match error {
             RaftError::DamagedLog { .. } => open_without_torn_write(path, error),
             _ => Err(error),
@@ -116,7 +119,7 @@ impl Rocks {
     }
 
     fn write_batch(&self, mut batch: WriteBatch, durable: bool) -> io::Result<()> {
-        super::torn_write::mark_end(&mut batch);
+        torn_write::mark_end(&mut batch);
         let mut options = WriteOptions::default();
         options.set_sync(durable);
         lock(&self.unsynced).note_write(batch.size_in_bytes(), durable);

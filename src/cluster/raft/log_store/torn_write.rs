@@ -97,6 +97,19 @@ pub(super) fn remove(directory: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
+/// The file in which a synced write is damaged. RocksDB does not report zeros at the start of a record: it skips the rest of their block.
+pub(super) fn damaged_file(directory: &Path) -> io::Result<Option<PathBuf>> {
+    let files = match read_files(directory) {
+        // The log is new, or a running server has just deleted the file.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        files => files?,
+    };
+    let is_damaged = |file: &LogFile| {
+        file.first_damage().is_some_and(|damage| file.proves_sync_of(file.offset + damage.record_start, damage.fragment.start))
+    };
+    Ok(files.into_iter().find(is_damaged).map(|file| file.path))
+}
+
 /// The oldest comes first.
 fn read_files(directory: &Path) -> io::Result<Vec<LogFile>> {
     let mut paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
@@ -268,6 +281,16 @@ mod tests {
         let page = log.unsynced_pages().swap_remove(4);
         log.rocks.write(&[Operation::Committed(log_id(1, LARGE))], false).unwrap();
         assert!(matches!(log.entries_after(|bytes| bytes[page].fill(0)), Err(RaftError::DamagedLog { .. })));
+    }
+
+    #[test]
+    fn zeros_at_the_start_of_a_small_acknowledged_write_are_damage() {
+        let log = Log::new();
+        let at = log.length();
+        for index in 0..50 {
+            log.rocks.write(&[Operation::Append(vec![blank(1, 2 * LARGE + index)])], true).unwrap();
+        }
+        assert!(matches!(log.entries_after(|bytes| bytes[at..at + SECTOR].fill(0)), Err(RaftError::DamagedLog { .. })));
     }
 
     #[test]

@@ -221,7 +221,7 @@ impl State {
         group.into_iter().flat_map(|group| group.volumes.values())
     }
 
-    fn requests_for<'a>(&'a self, allocation: &'a Allocation, volume: &'a Volume) -> impl Iterator<Item = &'a VolumeRequest> {
+    pub(crate) fn requests_for<'a>(&'a self, allocation: &'a Allocation, volume: &'a Volume) -> impl Iterator<Item = &'a VolumeRequest> {
         let is_near = allocation.job.key.namespace == volume.namespace;
         self.volume_requests(allocation).filter(move |request| is_near && request.source_of(allocation.index) == volume.name)
     }

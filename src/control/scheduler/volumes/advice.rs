@@ -56,7 +56,7 @@ impl JobVolumes<'_> {
         match first.filter(|_| suitable.all(|obstacle| obstacle.is_some()))? {
             Obstacle::Refused(position, refusal) => self.wait(&check.uses[position].0, &check.uses[position].1, &refusal),
             Obstacle::Quota(reason) => Some(Wait { reason, ways_out: vec!["change the volume's `capacity`, or the quota".to_owned()] }),
-            Obstacle::Disk(_) | Obstacle::Sharing => None,
+            Obstacle::Disk(_) | Obstacle::Sharing | Obstacle::Awaited => None,
         }
     }
 

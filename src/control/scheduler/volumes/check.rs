@@ -29,6 +29,8 @@ pub(super) enum Obstacle {
     Quota(String),
     /// The other groups that share the volumes cannot run there.
     Sharing,
+    /// The node has not joined since a recovery, and a new volume would keep it from being purged.
+    Awaited,
 }
 
 impl VolumeCheck<'_> {
@@ -56,6 +58,7 @@ impl VolumeCheck<'_> {
             }
             Obstacle::Disk(added) => format!("disk: {added} for volumes"),
             Obstacle::Quota(problem) => problem,
+            Obstacle::Awaited => "its return after the recovery, for a new volume".to_owned(),
             Obstacle::Sharing => "room for all instances that share its volumes".to_owned(),
         };
         Some(UnmetRequirement::ManagedVolume(Text::from(text)))
@@ -66,6 +69,7 @@ impl VolumeCheck<'_> {
         let (mut added, mut is_new) = (AddedCapacity::default(), false);
         for (position, (wanted, named)) in self.uses.iter().enumerate() {
             match named.admit(wanted, node) {
+                Ok(Grant::New) if node.is_awaited() => return Some(Obstacle::Awaited),
                 Ok(grant) => {
                     added.add(wanted, &grant);
                     is_new |= grant == Grant::New && !wanted.request.per_alloc;

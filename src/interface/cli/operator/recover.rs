@@ -61,6 +61,10 @@ pub struct RecoverArgs {
     agent: LocalAgent,
 }
 
+const NEW_BACKUPS: &str = "\
+A stolen server has all variables, and the password of the state's backups, so these backups are disabled. Change the secrets, and
+run `pannier operator backup enable` with another target and password.";
+
 const JOIN_NODES: &str = "\
 Join the surviving nodes within 10 minutes of the agent's start, in any order. Their tasks keep running:
   here:          pannier token join create -role client -uses COUNT
@@ -78,6 +82,8 @@ struct Recovery {
     removed_servers: Vec<String>,
     /// The cluster has a new certificate authority, so its nodes need a join token.
     new_authority: bool,
+    /// The schedule of the state's backups was removed, because others may know its password.
+    backups_disabled: bool,
     /// Where the machine's earlier state is now.
     moved_to: Option<PathBuf>,
     agent_started: bool,
@@ -144,7 +150,7 @@ impl RecoverArgs {
         let (moved_to, agent_started) = self.agent.while_stopped(Box::pin(prepare)).await?;
         let missing_images = missing.iter().map(|image| printable(&image.label())).collect();
         let new_authority = backup.members.is_none();
-        Ok(Recovery { backup_time: Some(created), new_authority, moved_to, agent_started, missing_images, ..Recovery::default() })
+        Ok(Recovery { backup_time: Some(created), new_authority, backups_disabled: self.new_authority, moved_to, agent_started, missing_images, ..Recovery::default() })
     }
 
     async fn fetch(&self, source: &str, reader: StateReader) -> anyhow::Result<Fetched> {
@@ -152,7 +158,7 @@ impl RecoverArgs {
         if self.seal_key.is_some() || Path::new(source).is_file() {
             let key = self.seal_key.as_ref().context("a snapshot file lacks the key of its variables: add -seal-key FILE")?;
             let (meta, state, _) = super::snapshot::read(Path::new(source))?;
-            return Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: read(key)?, members: None }, images: None });
+            return Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: read(key)?, members: None, is_compromised: self.new_authority }, images: None });
         }
         let directory = std::env::temp_dir().join(format!("pannier-recovery-{:032x}", random_u128()));
         let repository = ClusterRepository::new(source, self.bucket_region.clone(), &self.secrets)?;
@@ -163,7 +169,7 @@ impl RecoverArgs {
         let _ = remove_tree(&directory);
         let (meta, state, images) = fetched?;
         let members = members.transpose()?.map(|encoded| BackupMembers { encoded, saved_at: images.state_time });
-        Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: seal_key?, members }, images: Some(images) })
+        Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: seal_key?, members, is_compromised: self.new_authority }, images: Some(images) })
     }
 }
 
@@ -185,6 +191,7 @@ fn describe(recovery: &Recovery) -> String {
         lines.push("`pannier status` lists the nodes that have not joined, and the commands that restore their volumes.".to_owned());
         lines.push("This cluster takes no backups, and changes no DNS record or floating address, until it takes over.".to_owned());
         lines.push("Unless this is a rehearsal, run last: pannier operator resume".to_owned());
+        lines.extend(recovery.backups_disabled.then(|| NEW_BACKUPS.to_owned()));
         for image in &recovery.missing_images {
             lines.push(format!("The image {image} was not recovered. Push it again, unless a surviving node has it."));
         }

@@ -141,7 +141,7 @@ impl Replace {
         let address = session.client.leader().await.unwrap_or_else(|_| "SERVER".to_owned());
         Ok(format!(
             "Run this on the new box until {}, with an address at which it reaches a server. It then takes over by itself:\n\n  sudo \
-             ./pannier install -join {} -token {}\n\nIf the new box works in the site already, repeat this command with -new NODE.",
+             ./pannier install -join {} -token {}\n\nAdd -allow-node-exec for a shell on it. If the new box works in the site already, repeat this command with -new NODE.",
             created.expires_at,
             quoted(&address),
             quoted(created.token.as_deref().unwrap_or_default())

@@ -29,7 +29,8 @@ pub fn add(facts: &mut Facts) {
     // A PC has the first file, and a board such as a Raspberry Pi the second.
     let serial = read("/sys/class/dmi/id/product_serial").or_else(|| read("/proc/device-tree/serial-number")).unwrap_or_default();
     let serial = serial.trim_end_matches('\0').trim();
-    if !serial.is_empty() {
+    // Firmware without a serial number has a text such as "Default string", or zeros.
+    if serial.contains(|character| matches!(character, '1'..='9')) {
         facts.set(pannier_model::node::SERIAL_NUMBER, serial);
     }
     if let Some(zone) = time_zone() {
