@@ -73,7 +73,7 @@ fn a_task_reads_each_kind_of_secret_and_its_token_ends_with_it() {
     }
     let template = r#"{{ (secret "secret/data/shop/db").Data.data.password }} {{ (secret "secret/shop/db?version=1").Data.data.password }}
         {{- with secret "old/db" }} {{ .Data.password }}{{ end }} {{ secrets "secret/shop" }}
-        {{ with pkiCert "pki/issue/web" "common_name=shop" }}{{ .Cert }}{{ .Key }}{{ end }}"#;
+        {{ with pkiCert "pki/issue/web" "common_name=shop" }}{{ index .CAChain 0 }}{{ .Cert }}{{ .Data.Key }}{{ end }}"#;
     let block = "secret \"db\" {\nprovider = \"vault\"\npath = \"secret/data/shop/db\"\nconfig { engine = \"kv_v2\" }\n}\n\
                  env { OF_BLOCK = \"${secret.db.password}\" }";
     agent.run_job(&job("shop", "", template, block));
@@ -85,6 +85,11 @@ fn a_task_reads_each_kind_of_secret_and_its_token_ends_with_it() {
     assert_eq!(rendered.lines().next(), Some("second first plain [db]"));
     assert!(rendered.contains("BEGIN CERTIFICATE") && rendered.contains("PRIVATE KEY"), "{rendered}");
     assert!(vault.knows_token(&token) && !agent.log().contains(&token));
+
+    vault.run("kv put secret/shop/db password=third");
+    agent.cli_ok(&["alloc", "restart", agent.allocations("shop")[0]["ID"].as_str().unwrap()]);
+    assert_eq!(wait_starts(&agent, "shop", 2)[1], format!("{token} third"));
+    assert_eq!(read(&agent, "shop", "local/out"), rendered.replacen("second", "third", 1));
 
     agent.cli_ok(&["job", "stop", "-detach", "shop"]);
     agent.wait("the token's revocation", || !vault.knows_token(&token));
@@ -132,6 +137,23 @@ fn a_lease_outlasts_the_agent_and_an_outage_of_vault() {
 
     agent.cli_ok(&["job", "stop", "-detach", "shop"]);
     agent.wait("the lease's end", || vault.lease(&lease).is_null());
+}
+
+#[test]
+fn the_token_of_a_task_that_has_ended_without_an_agent_is_revoked() {
+    let Some(vault) = Vault::start(&[]) else { return };
+    let mut agent = agent_for(&vault);
+    vault.add_role("workloads", &["secret/*"], json!({}));
+    let once = "type = \"batch\"\n  group \"g\" {\nrestart { attempts = 0 }\nreschedule { attempts = 0 }\n";
+    agent.run_job(&job("report", "", "nothing", "").replace("group \"g\" {", once));
+    let token = wait_starts(&agent, "report", 1).remove(0);
+    agent.wait_count("report", "running", 1);
+    agent.kill_agent();
+    agent.main_pids().into_iter().for_each(|pid| pannier_kit::signal(pid, "KILL"));
+    agent.wait("the task's end", || agent.main_pids().is_empty());
+    assert!(vault.knows_token(&token));
+    agent.launch();
+    agent.wait("the token's revocation", || !vault.knows_token(&token));
 }
 
 #[test]

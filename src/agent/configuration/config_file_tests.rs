@@ -115,13 +115,16 @@ fn options_of_drivers_are_settings_of_their_plugins() {
         (docker.gc.image_delay, docker.auth.config.as_deref()),
         (Duration::from_secs(1800), Some(Path::new("/root/.docker/config.json")))
     );
-    assert_eq!(config.unused, ["client.options \"driver.allowlist\""]);
+    assert!(config.unused.is_empty() && !config.client.driver_allowlist.is_empty());
 }
 
 #[test]
 fn keys_of_the_first_release_are_accepted() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/agent.hcl");
-    let config = read(&fs::read_to_string(path).unwrap()).unwrap();
+    let text = fs::read_to_string(path).unwrap();
+    assert!(read(&text).unwrap_err().contains("cannot obey `tls_cipher_suites`"), "a new machine refuses what it cannot obey");
+    let mut config = AgentConfig::default();
+    assert!(apply_text(&mut config, &text, "agent", &Ignored::All).is_empty());
     assert_eq!(config.problems(), Vec::<String>::new());
     assert!(!config.tls.http && !config.needs_token() && config.server.encrypt.is_some());
     assert_eq!(config.servers_in_files(), ["10.0.0.3:4647", "10.0.0.4", "10.0.0.6", "10.0.0.2", "10.0.0.5"]);

@@ -17,6 +17,9 @@ use pannier_util::atomic_file::{self, Durability, Mode};
 /// The file in the data directory with the names that stay ignored, one per line.
 pub const IGNORED_FILE: &str = "ignored-settings";
 
+const HEADER: &str =
+    "# The agent ignores these settings, as before 0.19. Delete lines, not the file: without it, all such settings count as listed.";
+
 const VAULT: &str = "vault";
 
 struct Restriction {
@@ -39,13 +42,19 @@ const RESTRICTIONS: &[Restriction] = &[
     restriction("client", "drain_on_shutdown", is_on, "run `pannier node maintenance` before the agent stops"),
     restriction("client", "node_max_allocs", is_on, "limit the node with `reserved`"),
     restriction("client", "nomad_service_discovery", is_off, "every node registers its services"),
+    restriction("client.options", "docker.caps.allowlist", is_on, "use `allow_caps` of the plugin `docker`"),
+    restriction("client.options", "docker.caps.whitelist", is_on, "use `allow_caps` of the plugin `docker`"),
     restriction("client.options", "env.blacklist", is_on, "use `denied_envvars` of the plugin `raw_exec`"),
     restriction("client.options", "env.denylist", is_on, "use `denied_envvars` of the plugin `raw_exec`"),
     restriction("client.options", "user.blacklist", is_on, "use `denied_host_uids` of the plugins"),
     restriction("client.options", "user.denylist", is_on, "use `denied_host_uids` of the plugins"),
     restriction("client.template", "function_blacklist", denies_own_function, "templates can run no program and write no file"),
     restriction("client.template", "function_denylist", denies_own_function, "templates can run no program and write no file"),
-    restriction("server", "job_max_source_size", is_zero_size, "register jobs as JSON, which has no source"),
+    restriction("plugin.nomad-device-nvidia.config", "ignored_gpu_ids", is_on, "give jobs a constraint on `${device.ids}`"),
+    restriction("plugin.nomad-driver-podman.config.volumes", "enabled", is_off, "the plugin `docker` has the settings for `podman`"),
+    restriction("plugin.nvidia-gpu.config", "ignored_gpu_ids", is_on, "give jobs a constraint on `${device.ids}`"),
+    restriction("server", "job_max_priority", |value| value.as_u64().is_some_and(|most| most < 100), "priorities go up to 100"),
+    restriction("server", "job_max_source_size", |value| value != "1M", "register jobs as JSON, which has no source"),
     restriction("server", "root_key_rotation_threshold", is_on, "run `pannier operator root keyring rotate` from a periodic job"),
     restriction("tls", "tls_cipher_suites", is_on, "the agent offers only ciphers with forward secrecy and authentication"),
     restriction("tls", "tls_min_version", |value| value == "tls13", "the HTTP API accepts TLS 1.2 and 1.3"),
@@ -63,11 +72,11 @@ fn is_off(value: &Value) -> bool {
 }
 
 fn is_on(value: &Value) -> bool {
-    !(is_off(value) || *value == 0 || *value == "")
+    !(is_off(value) || *value == 0 || *value == "" || value.as_array().is_some_and(Vec::is_empty))
 }
 
-fn is_zero_size(value: &Value) -> bool {
-    *value == "0" || *value == 0
+fn is_vault_off(block: &Value) -> bool {
+    block.is_object() && !block.get("enabled").is_some_and(is_on)
 }
 
 /// The provider `aead` keeps its key in a file, as the agent does.
@@ -93,7 +102,9 @@ impl Ignored {
     pub fn in_data_dir(data_dir: Option<&Path>) -> Self {
         let Some(data_dir) = data_dir else { return Self::Only(BTreeSet::new()) };
         match pannier_util::text_file::read(data_dir.join(IGNORED_FILE)) {
-            Ok(text) => Self::Only(text.split_whitespace().map(str::to_owned).collect()),
+            Ok(text) => Self::Only(
+                text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect(),
+            ),
             Err(_) if data_dir.join(VERSION).exists() => Self::All,
             Err(_) => Self::Only(BTreeSet::new()),
         }
@@ -110,7 +121,8 @@ impl Ignored {
 /// Removes the restrictions from a file's contents, and the `vault` block if it is ignored. Returns the ignored names, and the refusals.
 pub fn remove(file: &mut Value, ignored: &Ignored) -> (Vec<String>, Vec<WrongField>) {
     let (mut names, mut refusals) = (Vec::new(), Vec::new());
-    if ignored.contains(VAULT) && nomad_keys::take(file, "", VAULT).is_some() {
+    // A block that is off has no effect either way, and may be turned on later.
+    if ignored.contains(VAULT) && nomad_keys::take(file, "", VAULT).is_some_and(|block| !is_vault_off(&block)) {
         names.push(VAULT.to_owned());
     }
     for restriction in RESTRICTIONS {
@@ -135,6 +147,6 @@ pub fn record(data_dir: &Path, names: &[String]) -> io::Result<()> {
     if data_dir.join(IGNORED_FILE).exists() && Ignored::in_data_dir(Some(data_dir)) == Ignored::Only(names.clone()) {
         return Ok(());
     }
-    let text: String = names.into_iter().map(|name| name + "\n").collect();
+    let text: String = std::iter::once(HEADER.to_owned()).chain(names).map(|line| line + "\n").collect();
     atomic_file::write(&data_dir.join(IGNORED_FILE), text.as_bytes(), Mode::Default, Durability::Synced)
 }

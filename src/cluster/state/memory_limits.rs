@@ -2,12 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::State;
+use crate::{State, Table};
 use pannier_model::{Job, MebiBytes};
 
 impl State {
     pub fn oversubscribes_memory_for(&self, job: &Job) -> bool {
         self.scheduler_config().oversubscribes_memory_in(self.node_pool(&job.node_pool).map(Arc::as_ref))
+    }
+
+    /// The index of the last change that may have enabled or disabled oversubscription.
+    pub fn memory_limits_index(&self) -> u64 {
+        self.table_index(Table::SchedulerConfig).max(self.table_index(Table::NodePools))
     }
 
     /// The job with the limits that its tasks get at their next start.

@@ -146,7 +146,7 @@ impl Store {
         {
             self.credentials.send_replace(());
         }
-        self.wake_nodes(&changes, replaced);
+        self.wake_nodes(&changes, replaced || state.memory_limits_index() != before.memory_limits_index());
         if has_changed(Table::Nodes) || !Arc::ptr_eq(before.security(), state.security()) {
             self.wake_peers(&before, &state);
         }

@@ -76,7 +76,9 @@ pub(crate) fn shared_variables(tree: &Tree) -> SharedVariables {
         match query {
             Query::Key { path, .. } => _ = found.of_keys.insert(paths::variable_of_key(path).0),
             Query::Keys { prefix, .. } => found.add_keys_below(prefix),
-            Query::Secret { path, .. } => _ = found.of_secrets.insert(paths::variable_of_secret(path)),
+            Query::Secret { path, .. } => {
+                _ = found.of_secrets.insert(paths::variable_of_secret(path.split('?').next().unwrap_or_default()));
+            }
             _ => {}
         }
     }

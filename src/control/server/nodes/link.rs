@@ -375,6 +375,7 @@ fn has_changes(state: &State, node: NodeId, after: u64) -> bool {
     after == 0
         || state.last_collection(node) > after
         || state.volume_work_index() > after
+        || state.memory_limits_index() > after
         || state.table_index(Table::ClusterNetworks) > after
         || state.table_index(Table::Downloads) > after
         || state.allocations_changed_on_node(node, after).next().is_some()
@@ -385,7 +386,8 @@ fn has_changes(state: &State, node: NodeId, after: u64) -> bool {
 /// changed, but not the node's own reports.
 fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -> AssignmentBatch {
     let complete = after == 0 || state.last_collection(node) > after;
-    let mut changed: Vec<_> = state.allocations_changed_on_node(node, if complete { 0 } else { after }).collect();
+    let needs_all = complete || state.memory_limits_index() > after;
+    let mut changed: Vec<_> = state.allocations_changed_on_node(node, if needs_all { 0 } else { after }).collect();
     if !complete && may_have_new_ties(state, node, after) {
         for row in state.allocations_on_node(node).filter(|row| !row.is_terminal()) {
             let has_volumes = state.specification(&row.job).is_some_and(|job| job.groups.iter().any(|group| !group.volumes.is_empty()));

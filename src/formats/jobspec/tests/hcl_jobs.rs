@@ -306,8 +306,8 @@ job "j" {
     assert!(tasks[0].other["Vault"].get("Policies").is_some());
     assert!(tasks[1].other["Vault"].get("Role").is_some());
     let warnings: Vec<&str> = parsed.warnings.iter().map(|warning| warning.message.as_str()).collect();
-    assert_eq!(warnings.len(), 3, "{warnings:?}");
-    assert!(warnings[1].contains("`policies` has no effect") && warnings[2].contains("`role` has no effect"), "{warnings:?}");
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings[1].contains("`policies` has no effect"), "{warnings:?}");
     assert!(warnings[0].starts_with("job.group[g].service[0].weights: `weights` is kept"), "{warnings:?}");
     assert_eq!(parsed.warnings[0].position.as_ref().unwrap().line, 9);
     assert_eq!(validate(&parsed.job).iter().filter(|problem| problem.is_error()).count(), 0);

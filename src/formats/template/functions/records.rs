@@ -44,7 +44,7 @@ kind!(NOMAD_INSTANCE, "a service's instance", ["ID", "Name", "Node", "Address", 
 kind!(SERVICE, "a service", ["Name", "Tags"]);
 kind!(PAIR, "a key", ["Path", "Key", "Value", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Session"]);
 kind!(SECRET, "a secret", ["RequestID", "LeaseID", "LeaseDuration", "Renewable", "Data", "Warnings", "Auth", "WrapInfo"]);
-kind!(CERTIFICATE, "a certificate", ["Cert", "Key", "CA"]);
+kind!(CERTIFICATE, "a certificate", ["Cert", "Key", "CA", "CAChain", "Data"]);
 kind!(NODE, "a node", ["ID", "Node", "Address", "Datacenter", "TaggedAddresses", "Meta"]);
 kind!(CATALOG_NODE, "an entry of the catalogue", ["Node"]);
 kind!(TUPLE, "an item", ["K", "V"]);
@@ -163,7 +163,12 @@ pub(super) fn secret(secret: &Secret) -> Outcome {
 
 pub(super) fn certificate(secret: &Secret) -> Outcome {
     let field = |name: &str| Value::text(secret.data.get(name).and_then(serde_json::Value::as_str).unwrap_or_default());
-    Value::record(&CERTIFICATE, vec![field("certificate"), field("private_key"), field("issuing_ca")])
+    let chain = secret.data.get("ca_chain").and_then(serde_json::Value::as_array).into_iter().flatten();
+    let chain = Value::list(chain.filter_map(serde_json::Value::as_str).map(Value::text).collect())?;
+    let with =
+        |data| Value::record(&CERTIFICATE, vec![field("certificate"), field("private_key"), field("issuing_ca"), chain.clone(), data]);
+    // Older templates read the same fields below `Data`.
+    with(with(Value::Nil)?)
 }
 
 pub(super) fn node(node: &Node) -> Outcome {

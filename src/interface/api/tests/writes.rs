@@ -91,7 +91,7 @@ async fn versions_have_names_and_actions_are_listed() {
 }
 
 #[tokio::test]
-async fn memory_max_counts_only_where_it_is_allowed() {
+async fn memory_max_gets_a_warning_unless_it_is_allowed() {
     let world = World::new();
     let mut wanted = fixtures::job("web", JobType::Service, 1);
     wanted.groups[0].tasks[0].resources.memory_max = pannier_model::MebiBytes(900);
@@ -99,7 +99,7 @@ async fn memory_max_counts_only_where_it_is_allowed() {
     let kept = async || world.get("/v1/job/web").await.json()["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMaxMB"].clone();
     let warnings = register().await["Warnings"].clone();
     assert!(warnings.as_str().unwrap().contains("job.group[web].task[main].resources.memory_max: has no effect"), "{warnings}");
-    assert_eq!(kept().await, 0);
+    assert_eq!(kept().await, 900, "the job is stored as it was written");
     world.put("/v1/operator/scheduler/configuration", json!({"MemoryOversubscriptionEnabled": true})).await;
     assert_eq!(register().await["Warnings"], "");
     assert_eq!(kept().await, 900);

@@ -44,7 +44,9 @@ impl RotateArgs {
         let text = match step.as_str() {
             "trusted" => "A new authority is trusted; call again in 2 minutes to let it issue",
             "issuing" => "The new authority issues; call again in 4 minutes to end the trust in the old one",
-            "finished" => "The old authority is trusted no longer; join tokens made before are void. Nodes would not return to a recovery from an earlier backup, so run `pannier operator backup run`",
+            "finished" => {
+                "The old authority is trusted no longer; join tokens made before are void. Nodes would not return to a recovery from an earlier backup, so run `pannier operator backup run`"
+            }
             other => other,
         };
         print(text)?;

@@ -150,7 +150,15 @@ impl RecoverArgs {
         let (moved_to, agent_started) = self.agent.while_stopped(Box::pin(prepare)).await?;
         let missing_images = missing.iter().map(|image| printable(&image.label())).collect();
         let new_authority = backup.members.is_none();
-        Ok(Recovery { backup_time: Some(created), new_authority, backups_disabled: self.new_authority, moved_to, agent_started, missing_images, ..Recovery::default() })
+        Ok(Recovery {
+            backup_time: Some(created),
+            new_authority,
+            backups_disabled: self.new_authority,
+            moved_to,
+            agent_started,
+            missing_images,
+            ..Recovery::default()
+        })
     }
 
     async fn fetch(&self, source: &str, reader: StateReader) -> anyhow::Result<Fetched> {
@@ -158,7 +166,11 @@ impl RecoverArgs {
         if self.seal_key.is_some() || Path::new(source).is_file() {
             let key = self.seal_key.as_ref().context("a snapshot file lacks the key of its variables: add -seal-key FILE")?;
             let (meta, state, _) = super::snapshot::read(Path::new(source))?;
-            return Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: read(key)?, members: None, is_compromised: self.new_authority }, images: None });
+            return Ok(Fetched {
+                created: meta.created,
+                backup: StateBackup { state, seal_key: read(key)?, members: None, is_compromised: self.new_authority },
+                images: None,
+            });
         }
         let directory = std::env::temp_dir().join(format!("pannier-recovery-{:032x}", random_u128()));
         let repository = ClusterRepository::new(source, self.bucket_region.clone(), &self.secrets)?;
@@ -169,7 +181,11 @@ impl RecoverArgs {
         let _ = remove_tree(&directory);
         let (meta, state, images) = fetched?;
         let members = members.transpose()?.map(|encoded| BackupMembers { encoded, saved_at: images.state_time });
-        Ok(Fetched { created: meta.created, backup: StateBackup { state, seal_key: seal_key?, members, is_compromised: self.new_authority }, images: Some(images) })
+        Ok(Fetched {
+            created: meta.created,
+            backup: StateBackup { state, seal_key: seal_key?, members, is_compromised: self.new_authority },
+            images: Some(images),
+        })
     }
 }
 

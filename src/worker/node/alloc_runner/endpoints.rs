@@ -43,6 +43,7 @@ impl AllocRunner {
             let report = report.clone();
             move |action| report(TaskReport::TemplateChanged(action))
         };
+        let on_outdated = move |freshness| report(TaskReport::Outdated(freshness));
         if let Some(socket) = socket {
             slot.templates.spawn(task_api::serve(socket, self.shared.task_api.subscribe()));
         }
@@ -50,10 +51,10 @@ impl AllocRunner {
             slot.templates.spawn(tokens.renew(on_change.clone()));
         }
         if let Some(token) = vault_token {
-            slot.templates.spawn(token.watch(on_change.clone()));
+            slot.templates.spawn(token.watch(on_change.clone(), on_outdated.clone()));
         }
         if !templates.is_empty() {
-            slot.templates.spawn(templates.watch(on_change, move |freshness| report(TaskReport::Outdated(freshness))));
+            slot.templates.spawn(templates.watch(on_change, on_outdated));
         }
     }
 

@@ -379,9 +379,6 @@ impl AllocRunner {
         self.proxies = Arc::default();
         self.shared.logs.note_end(self.id());
         self.shared.reverts.note_end(self.id());
-        if let Some((vault, group)) = self.shared.vault.as_ref().zip(self.group()) {
-            vault.end(&self.shared, self.id(), group);
-        }
         self.release_cache();
         let dirs = self.dirs.clone();
         self.work.spawn(async { drop(blocking::run(move || secrets_dir::unmount(dirs.root())).await) });
@@ -399,10 +396,21 @@ impl AllocRunner {
 
     /// Deletes the cached variables of an ended allocation, unless it may run again.
     fn release_cache(&self) {
-        let may_restart = !self.forget && crate::offline::offline_restart::may_run_again(&self.publish());
-        if !may_restart && !self.shared.reverts.keeps(self.id()) {
+        if !self.may_run_again() {
+            self.revoke_vault_tokens();
             self.release_versions();
             self.shared.followed.cache().remove_allocation(self.id());
+        }
+    }
+
+    /// Whether the node may start an ended allocation again without the servers.
+    fn may_run_again(&self) -> bool {
+        (!self.forget && crate::offline::offline_restart::may_run_again(&self.publish())) || self.shared.reverts.keeps(self.id())
+    }
+
+    fn revoke_vault_tokens(&self) {
+        if let Some((vault, group)) = self.shared.vault.as_ref().zip(self.group()) {
+            vault.end(&self.shared, self.id(), group);
         }
     }
 

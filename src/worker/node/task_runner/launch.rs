@@ -249,11 +249,11 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     }
     Box::pin(inputs::fetch(request)).await?;
     Box::pin(super::settings::advance(request)).await;
+    let vault_token = request.vault_token(set_up.owner.clone())?;
     if Box::pin(secrets::read(request, &set_up.env)).await? {
         set_up.env = request.describe(set_up.network.clone())?.env;
     }
-    let mut vault_token = request.vault_token(set_up.owner.clone())?;
-    if let Some(token) = &mut vault_token {
+    if let Some(token) = &vault_token {
         set_up.env.extend(Box::pin(token.deliver(&request.events)).await?);
     }
     let mut tokens = request.tokens(&set_up.env, set_up.owner.clone())?;

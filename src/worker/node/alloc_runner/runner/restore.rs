@@ -133,6 +133,9 @@ impl AllocRunner {
         runner.resume_turn();
         // The agent's start removes the networks of those that are over.
         runner.are_networks_removed = runner.is_over();
+        if runner.is_over() && !runner.may_run_again() {
+            runner.revoke_vault_tokens();
+        }
         runner.publish();
         (runner, handle)
     }

@@ -23,6 +23,9 @@ pub enum VaultError {
     /// Vault is unreachable, sealed or overloaded.
     #[error("{address} does not serve requests: {problem}")]
     Away { address: String, problem: String },
+    /// Vault works, but something behind this path does not, such as a database.
+    #[error("Vault has failed: {0}")]
+    Failed(String),
     #[error("Vault has nothing at this path")]
     NotFound,
     #[error("Vault does not know the token any more")]
@@ -34,9 +37,9 @@ pub enum VaultError {
 }
 
 impl VaultError {
-    /// Whether other requests would fail, too.
-    pub fn is_outage(&self) -> bool {
-        matches!(self, Self::Away { .. } | Self::Setting(_))
+    /// Whether the same request may succeed later.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Away { .. } | Self::Failed(_) | Self::Setting(_))
     }
 }
 
@@ -123,6 +126,10 @@ impl Client {
     }
 
     pub async fn fetch(&self, caller: Caller<'_>, request: &Request) -> Result<Response, VaultError> {
+        // The job was admitted for the path as it is written.
+        if request.path().to_lowercase().replace("%2e", ".").split(['/', '\\', '?']).any(|part| part.trim() == "..") {
+            return Err(VaultError::Refused("a path must not have `..`".to_owned()));
+        }
         match request {
             Request::Read(path) => {
                 let path = self.versioned_path(caller, path, "data").await?;
@@ -198,7 +205,8 @@ impl Client {
         match status.as_u16() {
             403 if message.contains("invalid token") => VaultError::InvalidToken,
             404 => VaultError::NotFound,
-            // A standby lags behind, or a quota is reached. Status 500 concerns one request, such as to a database that is down.
+            500 => VaultError::Failed(message),
+            // A standby lags behind, or a quota is reached.
             412 | 429 | 501.. => self.away(message),
             _ => VaultError::Refused(message),
         }

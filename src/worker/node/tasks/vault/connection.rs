@@ -19,7 +19,7 @@ use pannier_util::{crypto_provider, text_file};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Vault may need a while to create a database user or a key.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A standby that does not forward requests sends its clients to the active server.
 const MAX_REDIRECTS: usize = 2;

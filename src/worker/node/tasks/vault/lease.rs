@@ -25,16 +25,7 @@ pub enum Due {
 }
 
 impl Due {
-    pub fn time(self) -> Option<Timestamp> {
-        match self {
-            Self::Renewal(time) | Self::Replacement(time) => Some(time),
-            Self::Never => None,
-        }
-    }
-
-    pub fn has_come(self, now: Timestamp) -> bool {
-        self.time().is_some_and(|time| time <= now)
-    }
+    pub const AT_ONCE: Self = Self::Replacement(Timestamp(0));
 }
 
 /// When a response has arrived, and a number from 0 to 1 that keeps the instances of a job from restarting together.

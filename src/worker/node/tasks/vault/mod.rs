@@ -7,6 +7,7 @@ mod lease;
 mod options;
 mod queries;
 mod session;
+mod state;
 mod token;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use self::connection::Connection;
 pub use self::options::VaultOptions;
 pub use self::queries::request_of;
 use self::session::Owner;
-pub use self::session::{Reader, Session};
+pub use self::session::Session;
+pub use self::state::Reader;
 pub use self::token::TaskToken;
 use crate::shared::Shared;
 use pannier_model::{AllocId, Task, TaskGroup, Text};
@@ -94,7 +96,7 @@ async fn revoke(session: Arc<Session>) {
     for attempt in 1.. {
         match session.revoke().await {
             Ok(()) => return,
-            Err(error) if error.is_outage() && attempt < REVOCATION_ATTEMPTS => tokio::time::sleep(backoff.next_delay()).await,
+            Err(error) if error.is_temporary() && attempt < REVOCATION_ATTEMPTS => tokio::time::sleep(backoff.next_delay()).await,
             Err(error) => return tracing::warn!(task = %session.owner.task, %error, "cannot revoke a Vault token; it is left to expire"),
         }
     }

@@ -4,40 +4,50 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Session;
-use crate::tasks::templates::{ChangeAction, Places, TemplateError};
+use crate::tasks::templates::{ChangeAction, Freshness, Places, TemplateError};
 use crate::tasks::workload_tokens::{self, VAULT_FILE};
-use pannier_model::workload_identity::OnRenewal;
+use pannier_model::workload_identity::{OnRenewal, TokenName};
 use pannier_runtime::driver::EventSink;
 
+/// It exists while its task starts or runs.
 pub struct TaskToken {
     session: Arc<Session>,
     places: Places,
-    /// The token that the task has.
-    delivered: Option<String>,
+}
+
+impl Drop for TaskToken {
+    fn drop(&mut self) {
+        self.session.leave();
+    }
 }
 
 impl TaskToken {
-    /// A task that runs already has the session's token, unless the session has none.
     pub fn new(session: Arc<Session>, places: Places) -> Self {
-        Self { delivered: session.token(), session, places }
+        session.enter();
+        Self { session, places }
     }
 
     /// Waits for the login, writes the file, and returns the variables.
-    pub async fn deliver(&mut self, events: &EventSink) -> Result<BTreeMap<String, String>, TemplateError> {
+    pub async fn deliver(&self, events: &EventSink) -> Result<BTreeMap<String, String>, TemplateError> {
         let mut changes = self.session.owner.followed.changes();
         let mut reported = None;
         let token = loop {
             changes.mark_unchanged();
-            if let Some(token) = self.session.token().filter(|_| self.session.is_checked()) {
+            let (token, problem) = {
+                let state = self.session.state();
+                (state.token().filter(|_| state.is_checked()), state.token_problem.clone())
+            };
+            if let Some(token) = token {
                 break token;
             }
-            if let Some(problem) = self.session.token_problem().filter(|problem| Some(problem) != reported.as_ref()) {
+            if let Some(problem) = problem.filter(|problem| Some(problem) != reported.as_ref()) {
                 events.send(format!("Missing: the login at Vault ({problem})"));
                 reported = Some(problem);
             }
             let _ = changes.changed().await;
         };
         self.write(&token)?;
+        self.session.change(|state| state.delivered_token = Some(token.clone()));
         let mut env = BTreeMap::new();
         if self.session.owner.block.env {
             env.insert("VAULT_TOKEN".to_owned(), token);
@@ -48,18 +58,33 @@ impl TaskToken {
         Ok(env)
     }
 
-    /// Keeps the file up to date until the future is dropped, and applies the block's `change_mode`.
-    pub async fn watch(mut self, on_change: impl Fn(ChangeAction) + Send) {
+    /// Keeps the file up to date until the future is dropped, and applies the block's `change_mode`. A restart waits for the
+    /// allocation's turn, like that for a template.
+    pub async fn watch(self, on_change: impl Fn(ChangeAction) + Send, on_outdated: impl Fn(Freshness) + Send) {
         let mut changes = self.session.owner.followed.changes();
+        let mut known = self.session.state().delivered_token.clone();
+        // The task has started before its node used Vault. Its secrets may not be there yet, so a restart could end it for good.
+        let has_variables = self.session.owner.cache.get().is_some_and(|cached| cached.tokens.contains_key(&TokenName::Vault));
+        if known.is_none() && has_variables {
+            return std::future::pending().await;
+        }
         loop {
-            if let Some(token) = self.session.token().filter(|token| self.session.is_checked() && Some(token) != self.delivered.as_ref()) {
+            let current = {
+                let state = self.session.state();
+                state.token().filter(|_| state.is_checked())
+            };
+            if let Some(token) = current.filter(|token| Some(token) != known.as_ref()) {
                 if let Err(error) = self.write(&token) {
                     tracing::warn!(task = %self.session.owner.task, %error, "a new Vault token cannot be written");
                 }
+                known = Some(token);
                 match &self.session.owner.block.on_new_token {
                     OnRenewal::Nothing => {}
-                    OnRenewal::Restart => on_change(ChangeAction::Restart),
-                    OnRenewal::Signal(signal) => on_change(ChangeAction::Signal(signal.clone())),
+                    OnRenewal::Restart => on_outdated(Freshness::Expired),
+                    OnRenewal::Signal(signal) => {
+                        self.session.change(|state| state.delivered_token.clone_from(&known));
+                        on_change(ChangeAction::Signal(signal.clone()));
+                    }
                 }
             }
             if changes.changed().await.is_err() {
@@ -68,8 +93,7 @@ impl TaskToken {
         }
     }
 
-    fn write(&mut self, token: &str) -> Result<(), TemplateError> {
-        self.delivered = Some(token.to_owned());
+    fn write(&self, token: &str) -> Result<(), TemplateError> {
         if !self.session.owner.block.file {
             return Ok(());
         }
