@@ -38,6 +38,8 @@ pub(super) enum Refusal {
     NeedsBackups(Text),
     #[error("the new box has a volume {0:?} of its own, which would be deleted. Repeat the command, or set AcceptDeletion")]
     NeedsDeletion(Text),
+    #[error("a box may have newer data of volume {0:?} than the cluster knows, as after a recovery. `pannier status` shows how to adopt it")]
+    UnknownCopy(Text),
 }
 
 pub(super) fn plan(state: &State, site: &Site, asked: Boxes) -> Result<ReplacementPlan, Refusal> {
@@ -48,6 +50,9 @@ pub(super) fn plan(state: &State, site: &Site, asked: Boxes) -> Result<Replaceme
         if boxes.old != Some(running.old) || (kept_new.is_some() && boxes.new != kept_new) {
             return Err(Refusal::InProgress(name_of(state, running.old)));
         }
+    }
+    if let Some(volume) = state.data_of_site(&site.name).find(|volume| volume.conflict.is_some()) {
+        return Err(Refusal::UnknownCopy(volume.name.clone()));
     }
     let old = old_box(state, site, boxes)?;
     let new = new_box(state, site, old, boxes.new)?;

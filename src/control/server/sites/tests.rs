@@ -388,3 +388,12 @@ fn the_new_box_downloads_beside_a_restore() {
     shop.write(vec![write_of(Site { replacement: None, ..Site::clone(&shop.site()) }, NOW)]);
     assert!(!is_needed(&shop.0, order, later));
 }
+
+#[test]
+fn a_box_is_not_replaced_while_another_may_have_newer_data() {
+    let mut shop = Shop::new();
+    shop.join(NEW, "shop");
+    let volume = Volume { conflict: Some("a newer copy".into()), ..Volume::clone(shop.0.volume(DATA).unwrap()) };
+    shop.write(vec![Write::put(volume).into()]);
+    assert_eq!(shop.replace(Boxes { old: Some(OLD), new: Some(NEW) }, Consent::default()), Err(Refusal::UnknownCopy("data".into())));
+}

@@ -6,6 +6,7 @@
 mod cluster;
 mod controller;
 pub(super) mod decision;
+mod fleet_changes;
 mod images;
 mod lists;
 mod local;
