@@ -24,7 +24,11 @@ pub struct Executor {
 impl Executor {
     pub fn new(now: Duration) -> Self {
         let mut builder = Builder::new_current_thread();
-        builder.thread_name_fn(|| panic!("a second thread would make the course random: use `blocking::run`"));
+        builder.thread_name_fn(|| {
+            // After a panic, the work would stay queued, and keep the clock from advancing for ever.
+            eprintln!("a second thread would make the course random: use `blocking::run`");
+            std::process::abort()
+        });
         let runtime = builder.enable_time().start_paused(true).build().expect("a runtime without any I/O");
         let origin = runtime.block_on(async { Instant::now() }) - now;
         Self { runtime, origin, ran_until: now, was_stalled: false, answering: BTreeMap::new() }

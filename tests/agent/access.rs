@@ -98,7 +98,8 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/job/{*id}/plan", "PUT DELETE /v1/job/{*id}/versions/{*name}/tag", "GET PUT /v1/job/{*id}/action", "PUT /v1/job/{*id}/revert",
         "PUT /v1/job/{*id}/stable", "PUT /v1/job/{*id}/scale", "PUT /v1/allocation/{id}/stop", "DELETE /v1/service/{name}/{id}",
         "PUT /v1/deployment/fail/{id}", "PUT /v1/deployment/pause/{id}", "PUT /v1/deployment/promote/{id}",
-        "PUT /v1/deployment/weight/{id}", "PUT /v1/deployment/skip-windows/{id}", "PUT /v1/volume/host/create",
+        "PUT /v1/deployment/weight/{id}", "PUT /v1/deployment/skip-windows/{id}", "PUT /v1/deployment/skip-windows/{id}/{site}",
+        "PUT /v1/volume/host/create",
         "PUT /v1/deployment/allocation-health/{id}", "PUT /v1/deployment/unblock/{id}", "GET /v1/client/fs/ls/{alloc}",
         "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}", "GET /v1/client/fs/result/{alloc}",
         "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}", "GET /v1/logs",
@@ -140,6 +141,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/acl/auth-method", "PUT DELETE /v1/acl/auth-method/{name}", "PUT /v1/acl/binding-rule", "PUT DELETE /v1/acl/binding-rule/{id}",
     ]),
     (Everything, &[
+        "GET PUT /v1/client/exec",
         "GET /v1/images/namespace/{namespace}", "GET /v1/client/images/piece/{repository}", "GET /v1/images/delta/{repository}",
         "PUT /v1/client/images/hold", "GET /v1/images/sources/{repository}", "GET /v1/client/images/blob/{repository}",
         "PUT /v1/client/images/digest", "GET /v1/images/neighbours/{repository}", "GET /v1/client/images/contact/{repository}",

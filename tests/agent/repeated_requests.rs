@@ -20,7 +20,8 @@ const UNRECORDED: &[&str] = &[
     "/v1/search", "/v1/search/fuzzy", "/v1/system/reconcile/summaries", "/v1/service/{name}/{id}", "/v1/agent/servers",
     "/v1/images/target", "/v1/client/images/missing/{namespace}", "/v1/client/results",
     // These are streams, or parts of an upload.
-    "/v1/job/{*id}/action", "/v1/client/allocation/{id}/exec", "/v1/agent/program", "/v1/operator/upgrades/program",
+    "/v1/job/{*id}/action", "/v1/client/allocation/{id}/exec", "/v1/client/exec",
+    "/v1/agent/program", "/v1/operator/upgrades/program",
     "/v1/client/images/upload/{namespace}", "/v1/inputs",
     // Only agents send these.
     "/v1/client/images/hold", "/v1/client/images/digest", "/v1/client/logs/copies", "/v1/client/volume/{id}/snapshots",

@@ -83,7 +83,7 @@ fn a_task_reads_each_kind_of_secret_and_its_token_ends_with_it() {
     assert_eq!(start, format!("{token} second"));
     let rendered = read(&agent, "shop", "local/out");
     assert_eq!(rendered.lines().next(), Some("second first plain [db]"));
-    assert!(rendered.contains("BEGIN CERTIFICATE") && rendered.contains("PRIVATE KEY"), "{rendered}");
+    assert!(rendered.contains("-----\n-----BEGIN CERTIFICATE") && rendered.contains("PRIVATE KEY"), "{rendered}");
     assert!(vault.knows_token(&token) && !agent.log().contains(&token));
 
     vault.run("kv put secret/shop/db password=third");
@@ -119,7 +119,7 @@ fn a_lease_outlasts_the_agent_and_an_outage_of_vault() {
     let Some(vault) = Vault::start(&["-dev-leased-kv"]) else { return };
     let mut agent = agent_for(&vault);
     vault.add_role("workloads", &["secret/*"], json!({"token_period": "1h"}));
-    vault.run("write secret/db ttl=20s");
+    vault.run("write secret/db ttl=30s");
     let template = r#"{{ (secret "secret/db").LeaseID }}"#;
     agent.run_job(&job("shop", "", template, ""));
     let starts = wait_starts(&agent, "shop", 1);
@@ -128,6 +128,7 @@ fn a_lease_outlasts_the_agent_and_an_outage_of_vault() {
     vault.seal();
     agent.run_job(&job("late", "", "nothing", ""));
     wait_event(&agent, "late", "Vault is sealed");
+    wait_event(&agent, "shop", "may expire");
     agent.kill_agent();
     agent.launch();
     vault.unseal();

@@ -47,6 +47,7 @@ fn a_drain_repeats_only_work_that_may_be_rescheduled() {
     wait(&mut cluster, "report", &["complete", "running"]);
     wait(&mut cluster, "mailing", &["failed"]);
     cluster.wait("the mailing to end", |cluster| cluster.get("/v1/job/mailing")["Status"] == "dead");
+    assert!(cluster.cli("s1", &["job", "status", "mailing"]).contains("stopped by the drain"));
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn keys_of_the_first_release_are_accepted() {
     assert_eq!((config.client.reserved.reserved_ports.as_slice(), config.client.device.len()), ([22, 8500, 8501, 8502].as_slice(), 1));
     let raw_exec = &config.plugin.raw_exec.config;
     assert_eq!((raw_exec.enabled, raw_exec.denied_host_uids.as_slice()), (true, [0..=0, 500..=999].as_slice()));
-    let without_effect = ["telemetry", "server.raft_protocol", "server.rejoin_after_leave", "acl.token_ttl", "client.options"];
+    let without_effect = ["telemetry", "server.raft_protocol", "server.rejoin_after_leave", "acl.token_ttl"];
     for name in without_effect {
         assert!(config.unused.iter().any(|unused| unused.starts_with(name)), "{name}: {:?}", config.unused);
     }

@@ -15,8 +15,9 @@ const THREADS: usize = 16;
 
 /// The sorted paths of the other repositories for the name in `access`: at its site, or at all sites if it has none.
 pub async fn namesakes(access: RepositoryAccess) -> Result<Vec<Text>> {
-    // `blocking::run` would stay on the thread of a single-threaded runtime, where a bucket cannot run its own.
-    tokio::task::spawn_blocking(move || list(&access)).await.unwrap_or(Err(BackupError::Cancelled))
+    // `blocking::run` stays on the thread of a single-threaded runtime, where a bucket cannot run its own.
+    let listed = pannier_util::blocking::run(move || std::thread::spawn(move || list(&access)).join()).await;
+    listed.ok().and_then(std::result::Result::ok).unwrap_or(Err(BackupError::Cancelled))
 }
 
 fn list(access: &RepositoryAccess) -> Result<Vec<Text>> {

@@ -18,6 +18,8 @@ pub const EXIT_MESSAGE_DETAIL: &str = "exit_message";
 pub enum EventCause {
     DisconnectedTooLong,
     RanTooLong,
+    /// A drain has ended work whose job allows no second attempt.
+    Drained,
     TemplateChanged,
     DiskFilled,
     /// A check, a script of a template or the boot of a guest has failed.
@@ -48,7 +50,7 @@ pub enum EventCause {
 }
 
 impl EventCause {
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         Self::DisconnectedTooLong,
         Self::RanTooLong,
         Self::TemplateChanged,
@@ -67,6 +69,7 @@ impl EventCause {
         Self::AwaitsPredecessor,
         Self::ImageVolumeWritten,
         Self::WentToBackground,
+        Self::Drained,
     ];
 
     /// The stored form. It never changes.
@@ -74,6 +77,7 @@ impl EventCause {
         match self {
             Self::DisconnectedTooLong => "stop_on_client_after",
             Self::RanTooLong => "max_run_duration",
+            Self::Drained => "drained",
             Self::TemplateChanged => "template",
             Self::DiskFilled => "disk_filled",
             Self::Unhealthy => "unhealthy",
@@ -121,6 +125,7 @@ impl EventCause {
         match self {
             Self::DisconnectedTooLong => is_kill_for("the servers were out of reach for too long"),
             Self::RanTooLong => is_kill_for("it has run for as long as max_run_duration allows"),
+            Self::Drained => false,
             Self::TemplateChanged => message == "Template with change_mode restart re-rendered",
             Self::ImageVolumeUnmounted => message.starts_with(event_kind::IMAGE_VOLUME_MESSAGE),
             Self::ImageVolumeLost => message.starts_with(event_kind::IMAGE_VOLUME_LOST_MESSAGE),
@@ -200,6 +205,7 @@ mod tests {
             "awaits_predecessor",
             "image_volume_written",
             "went_to_background",
+            "drained",
         ];
         let causes = released.map(|code| EventCause::of_parts("Warning: reworded", |_| Some(code)));
         assert_eq!(causes, EventCause::ALL.map(Some));

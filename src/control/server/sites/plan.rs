@@ -38,7 +38,9 @@ pub(super) enum Refusal {
     NeedsBackups(Text),
     #[error("the new box has a volume {0:?} of its own, which would be deleted. Repeat the command, or set AcceptDeletion")]
     NeedsDeletion(Text),
-    #[error("a box may have newer data of volume {0:?} than the cluster knows, as after a recovery. `pannier status` shows how to adopt it")]
+    #[error(
+        "a box may have newer data of volume {0:?} than the cluster knows, as after a recovery. `pannier status` shows how to adopt it"
+    )]
     UnknownCopy(Text),
 }
 

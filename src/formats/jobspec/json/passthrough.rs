@@ -95,6 +95,8 @@ fn note(other: &Other, path: &str, warnings: &mut Vec<Problem>) {
         !SILENT.contains(&&***key)
             && !HONOURED.contains(&&***key)
             && &***key != "Vault"
+            // Nomad exports this name with every service.
+            && !(key.ends_with(".Cluster") && other.get(&***key).and_then(ConfigValue::as_str) == Some("default"))
             && !is_of_check(key)
             && !is_of_template(key)
             && !is_connect(key)

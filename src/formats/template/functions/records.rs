@@ -162,9 +162,11 @@ pub(super) fn secret(secret: &Secret) -> Outcome {
 }
 
 pub(super) fn certificate(secret: &Secret) -> Outcome {
-    let field = |name: &str| Value::text(secret.data.get(name).and_then(serde_json::Value::as_str).unwrap_or_default());
+    // Vault leaves out the last line break, without which blocks of PEM cannot follow each other.
+    let pem = |text: &str| Value::text(if text.is_empty() { String::new() } else { format!("{}\n", text.trim_end()) });
+    let field = |name: &str| pem(secret.data.get(name).and_then(serde_json::Value::as_str).unwrap_or_default());
     let chain = secret.data.get("ca_chain").and_then(serde_json::Value::as_array).into_iter().flatten();
-    let chain = Value::list(chain.filter_map(serde_json::Value::as_str).map(Value::text).collect())?;
+    let chain = Value::list(chain.filter_map(serde_json::Value::as_str).map(pem).collect())?;
     let with =
         |data| Value::record(&CERTIFICATE, vec![field("certificate"), field("private_key"), field("issuing_ca"), chain.clone(), data]);
     // Older templates read the same fields below `Data`.

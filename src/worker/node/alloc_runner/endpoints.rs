@@ -51,7 +51,8 @@ impl AllocRunner {
             slot.templates.spawn(tokens.renew(on_change.clone()));
         }
         if let Some(token) = vault_token {
-            slot.templates.spawn(token.watch(on_change.clone(), on_outdated.clone()));
+            let events = super::effects::event_sink(self.sender.clone(), name.clone(), start, TaskSecrets::default());
+            slot.templates.spawn(token.watch(on_change.clone(), on_outdated.clone(), events));
         }
         if !templates.is_empty() {
             slot.templates.spawn(templates.watch(on_change, on_outdated));

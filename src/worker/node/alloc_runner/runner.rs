@@ -242,7 +242,7 @@ impl AllocRunner {
         // The journal may have a time from a clock that was ahead.
         self.ran_since = self.ran_since.map(|since| since.min(self.clock.now()));
         if self.stop.is_none() && self.is_drained_single_attempt() && !self.is_over() {
-            self.stop = Some(KillReason::AllocationStopped("its node is drained, and its job allows no second attempt".to_owned()));
+            self.stop = Some(KillReason::Drained);
         }
         self.judge_final_failure();
         self.decide();

@@ -16,6 +16,8 @@ pub enum ForcedExit {
     Unhealthy(String),
     #[error("it was stopped because it ran for longer than `max_run_duration`")]
     RanTooLong,
+    #[error("it was stopped by the drain of its node, and its job allows no second attempt")]
+    Drained,
     #[error("it was stopped because its node did not reach the servers within `stop_on_client_after`")]
     DisconnectedTooLong,
     #[error("it was killed because it did not stop in time; let it handle its `kill_signal`, or raise `kill_timeout`")]
@@ -34,6 +36,7 @@ impl ForcedExit {
             Self::Unhealthy(_) => EventCause::Unhealthy,
             Self::RanTooLong => EventCause::RanTooLong,
             Self::DisconnectedTooLong => EventCause::DisconnectedTooLong,
+            Self::Drained => EventCause::Drained,
             Self::KillTimeout => EventCause::KillTimeout,
             Self::KillRequested => EventCause::KillRequested,
             Self::WentToBackground => EventCause::WentToBackground,

@@ -129,7 +129,9 @@ fn next_backup(state: &State, row: &Backups, now: Timestamp) -> Option<Timestamp
     if volume_of(state, row).is_some_and(|volume| state.final_backup(volume) == Some(FinalBackup::Due)) {
         return Some(now);
     }
-    let Some(failure) = &row.failure else { return row.next_backup(now).into_iter().chain(super::fleet_changes::next_backup(state, row, now)).min() };
+    let Some(failure) = &row.failure else {
+        return row.next_backup(now).into_iter().chain(super::fleet_changes::next_backup(state, row, now)).min();
+    };
     let attempted_at = row.last_run.as_ref().filter(|run| !run.is_restore).map_or(failure.at, |run| run.started_at);
     // After the clock was set back, every new attempt would seem to be older than the return.
     let has_returned = returned_at(state, row).is_some_and(|at| attempted_at < at && at <= now);

@@ -35,7 +35,8 @@ mod tests {
         let mut state = State::default();
         let site = Site { retired: [(NodeId(1), Timestamp(20))].into(), ..Site::new("shop".into(), Timestamp(0)) };
         state.must(Command::WriteObjects { writes: vec![Write::put(site).into()] });
-        let due_if_saved_at = |settled_at| next_backup(&state, &Backups { is_scheduled: true, settled_at, ..Backups::paused() }, Timestamp(40));
+        let due_if_saved_at =
+            |settled_at| next_backup(&state, &Backups { is_scheduled: true, settled_at, ..Backups::paused() }, Timestamp(40));
         assert_eq!(due_if_saved_at(Timestamp(10)), Some(Timestamp(10) + MIN_GAP));
         assert_eq!(due_if_saved_at(Timestamp(30)), None);
     }

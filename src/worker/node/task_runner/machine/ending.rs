@@ -75,6 +75,7 @@ impl TaskMachine {
                 Some(EventCause::DiskFilled) => return Some(ForcedExit::DiskFilled),
                 Some(EventCause::Unhealthy) => return Some(ForcedExit::Unhealthy(event.message.to_string())),
                 Some(EventCause::RanTooLong) => return Some(ForcedExit::RanTooLong),
+                Some(EventCause::Drained) => return Some(ForcedExit::Drained),
                 Some(EventCause::DisconnectedTooLong) => return Some(ForcedExit::DisconnectedTooLong),
                 _ => {}
             }
@@ -103,7 +104,7 @@ impl TaskMachine {
         }
         self.starts_over = false;
         match &reason {
-            KillReason::AllocationStopped(_) | KillReason::DisconnectedTooLong | KillReason::RanTooLong => {}
+            KillReason::AllocationStopped(_) | KillReason::DisconnectedTooLong | KillReason::RanTooLong | KillReason::Drained => {}
             KillReason::SiblingFailed(sibling) => self.state.push(event::sibling_failed(now, sibling)),
             KillReason::LeaderDead => self.state.push(event::leader_dead(now)),
             KillReason::MainTasksDead => self.state.push(event::main_tasks_dead(now)),

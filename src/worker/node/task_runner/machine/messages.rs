@@ -118,6 +118,8 @@ pub enum KillReason {
     DisconnectedTooLong,
     /// The allocation has run for `max_run_duration`.
     RanTooLong,
+    /// See [`pannier_model::single_attempt`].
+    Drained,
     SiblingFailed(String),
     LeaderDead,
     MainTasksDead,
@@ -129,6 +131,7 @@ impl KillReason {
             Self::AllocationStopped(why) => why,
             Self::DisconnectedTooLong => "the servers were out of reach for too long",
             Self::RanTooLong => "it has run for as long as max_run_duration allows",
+            Self::Drained => "its node is drained, and its job allows no second attempt",
             Self::SiblingFailed(_) => "a sibling failed",
             Self::LeaderDead => "the leader ended",
             Self::MainTasksDead => "the main tasks ended",
@@ -139,13 +142,14 @@ impl KillReason {
         match self {
             Self::DisconnectedTooLong => Some(EventCause::DisconnectedTooLong),
             Self::RanTooLong => Some(EventCause::RanTooLong),
+            Self::Drained => Some(EventCause::Drained),
             Self::AllocationStopped(_) | Self::SiblingFailed(_) | Self::LeaderDead | Self::MainTasksDead => None,
         }
     }
 
     /// The reason that an event with this cause was recorded for. `None`: the cause is not that of a kill.
     pub fn of(cause: EventCause) -> Option<Self> {
-        [Self::DisconnectedTooLong, Self::RanTooLong].into_iter().find(|reason| reason.cause() == Some(cause))
+        [Self::DisconnectedTooLong, Self::RanTooLong, Self::Drained].into_iter().find(|reason| reason.cause() == Some(cause))
     }
 }
 

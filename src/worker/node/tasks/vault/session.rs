@@ -168,7 +168,10 @@ impl Session {
                     Due::AT_ONCE
                 }
             };
-            self.change(|state| (state.token, state.token_problem) = (Some(Held { value: token, due }), None));
+            self.change(|state| state.token = Some(Held { value: token, due }));
+            if self.state().token_problem.take().is_some() {
+                self.owner.followed.note_change();
+            }
             return false;
         }
         match self.log_in().await {

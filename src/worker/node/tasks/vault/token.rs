@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Session;
 use crate::tasks::templates::{ChangeAction, Freshness, Places, TemplateError};
 use crate::tasks::workload_tokens::{self, VAULT_FILE};
+use pannier_model::event_kind::TEMPLATE;
 use pannier_model::workload_identity::{OnRenewal, TokenName};
 use pannier_runtime::driver::EventSink;
 
@@ -60,7 +61,7 @@ impl TaskToken {
 
     /// Keeps the file up to date until the future is dropped, and applies the block's `change_mode`. A restart waits for the
     /// allocation's turn, like that for a template.
-    pub async fn watch(self, on_change: impl Fn(ChangeAction) + Send, on_outdated: impl Fn(Freshness) + Send) {
+    pub async fn watch(self, on_change: impl Fn(ChangeAction) + Send, on_outdated: impl Fn(Freshness) + Send, events: EventSink) {
         let mut changes = self.session.owner.followed.changes();
         let mut known = self.session.state().delivered_token.clone();
         // The task has started before its node used Vault. Its secrets may not be there yet, so a restart could end it for good.
@@ -68,11 +69,19 @@ impl TaskToken {
         if known.is_none() && has_variables {
             return std::future::pending().await;
         }
+        let mut had_problem = false;
         loop {
-            let current = {
+            let (current, problem) = {
                 let state = self.session.state();
-                state.token().filter(|_| state.is_checked())
+                (state.token().filter(|_| state.is_checked()), state.token_problem.as_ref().or(state.problems.values().next()).cloned())
             };
+            match (std::mem::replace(&mut had_problem, problem.is_some()), problem) {
+                (false, Some(problem)) => {
+                    events.warn(TEMPLATE, &format!("the secrets from Vault are not renewed, and may expire: {problem}"));
+                }
+                (true, None) => events.send_as(TEMPLATE, "The secrets from Vault are up to date again".to_owned()),
+                _ => {}
+            }
             if let Some(token) = current.filter(|token| Some(token) != known.as_ref()) {
                 if let Err(error) = self.write(&token) {
                     tracing::warn!(task = %self.session.owner.task, %error, "a new Vault token cannot be written");
