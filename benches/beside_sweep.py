@@ -1,4 +1,4 @@
-"""How long a service and a colleague's run wait while a sweep fills two nodes. `scripts/bench-queue` runs this."""
+"""How long a service and a colleague's run wait while a sweep fills two nodes. `scripts/bench queue` runs this."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Times the same Compose commands and runs on Docker and on pannier. `scripts/bench-peers docker` runs it, once for each engine.
+"""Times the same Compose commands and runs on Docker and on pannier. `scripts/bench peers docker` runs it, once for each engine.
 
     compose_peers.py ENGINE RESULTS ROUNDS SERVICES...     appends a line with a label and the median seconds for each command
 """

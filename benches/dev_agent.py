@@ -1,4 +1,4 @@
-"""A dev agent for the benchmarks that are written in Python. `run_python` in scripts/env-bench sets the variables."""
+"""A dev agent for the benchmarks that are written in Python. `run_python` in scripts/internal/env-bench sets the variables."""
 
 import contextlib
 import json

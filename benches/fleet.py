@@ -1,4 +1,4 @@
-"""The measurements of scripts/bench-fleet. It runs in the network namespace of the server and the registry."""
+"""The measurements of scripts/bench fleet. It runs in the network namespace of the server and the registry."""
 
 import contextlib
 import http.client

@@ -1,4 +1,4 @@
-"""The modes of scripts/bench-fleet that measure what a site with one device pays: bytes over its link, memory and disk."""
+"""The modes of scripts/bench fleet that measure what a site with one device pays: bytes over its link, memory and disk."""
 
 import filecmp
 import os

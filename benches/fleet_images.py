@@ -1,4 +1,4 @@
-"""The images of scripts/bench-fleet, and its registry. An image has a layer with busybox, and one with its tag and other files."""
+"""The images of scripts/bench fleet, and its registry. An image has a layer with busybox, and one with its tag and other files."""
 
 import contextlib
 import gzip

@@ -1,4 +1,4 @@
-"""The machines of scripts/bench-fleet: the centre with the server, and sites behind their links. Each is a network namespace."""
+"""The machines of scripts/bench fleet: the centre with the server, and sites behind their links. Each is a network namespace."""
 
 import collections
 import contextlib

@@ -1,4 +1,4 @@
-"""A site of scripts/bench-fleet with one small device, a Compose project, and a link that can be cut."""
+"""A site of scripts/bench fleet with one small device, a Compose project, and a link that can be cut."""
 
 import contextlib
 import dataclasses

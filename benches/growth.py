@@ -1,4 +1,4 @@
-"""The time of one change among few and among many unchanged things. `scripts/bench-growth` runs it."""
+"""The time of one change among few and among many unchanged things. `scripts/bench growth` runs it."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""The measurements of scripts/bench-network, which starts this in namespaces for mounts, processes and the network."""
+"""The measurements of scripts/bench network, which starts this in namespaces for mounts, processes and the network."""
 
 import base64
 import contextlib

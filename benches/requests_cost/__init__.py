@@ -1,1 +1,1 @@
-"""What requests cost in a small and in a large cluster. `scripts/bench-requests` runs it."""
+"""What requests cost in a small and in a large cluster. `scripts/bench requests` runs it."""
