@@ -1,7 +1,7 @@
 //! Checks the dependencies between the crates of `src/`, as `cargo metadata` reports them. `src/manual/architecture.md` describes the
 //! crates. Dependencies of tests are not restricted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -100,7 +100,7 @@ fn no_crate_uses_a_higher_layer() {
     let packages = packages();
     let crates: Vec<_> = packages.iter().filter_map(|package| Some((package.name.strip_prefix("pannier-")?, package))).collect();
     let mut problems = Vec::new();
-    for (name, package) in crates.iter().filter(|(name, _)| !["fuzz", "kit"].contains(name)) {
+    for (name, package) in crates.iter().filter(|(name, _)| !["fuzz", "kit", "strict-disk"].contains(name)) {
         let dependencies = package.dependencies.iter().filter(|dependency| dependency.kind != Some(DependencyKind::Dev));
         problems.extend(dependencies.filter_map(|dependency| violation(name, &dependency.name)));
     }
@@ -127,6 +127,49 @@ fn files_stay_small() {
         })
         .collect();
     assert!(large.is_empty(), "over 1,000 lines is a defect:\n{}", large.join("\n"));
+}
+
+/// The modules that a file of the agent imports, each as the path of a file without its extension.
+fn imports_of(agent: &Path, file: &Path) -> BTreeSet<PathBuf> {
+    let module = module_of(file);
+    let text = fs::read_to_string(file).expect("src is readable");
+    let mut imports = BTreeSet::new();
+    for import in text.lines().filter_map(|line| line.strip_prefix("use ")) {
+        let (start, names) = import.split_once('{').unwrap_or((import, ""));
+        for name in names.split(',') {
+            let mut path = module.clone();
+            for segment in start.split("::").chain(name.split("::")).map(|segment| segment.trim_matches([' ', '}', ';'])) {
+                match segment {
+                    "crate" => path = agent.to_owned(),
+                    "super" => _ = path.pop(),
+                    "self" | "" => {}
+                    _ if path.join(segment).is_dir() || path.join(segment).with_extension("rs").is_file() => path.push(segment),
+                    _ => break,
+                }
+            }
+            // A module may use the items of those that contain it.
+            imports.extend((!module.starts_with(&path)).then_some(path));
+        }
+    }
+    imports
+}
+
+fn module_of(file: &Path) -> PathBuf {
+    match file.parent() {
+        Some(directory) if file.ends_with("mod.rs") || file.ends_with("lib.rs") => directory.to_owned(),
+        _ => file.with_extension(""),
+    }
+}
+
+#[test]
+fn the_modules_of_the_agent_have_an_order() {
+    let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/agent");
+    let mut unordered: BTreeMap<_, _> = rust_files(&agent).iter().map(|file| (module_of(file), imports_of(&agent, file))).collect();
+    assert!(unordered[&agent.join("api/http")].contains(&agent.join("lifecycle/parts")));
+    while let Some((lowest, _)) = unordered.iter().find(|(_, imports)| !imports.iter().any(|import| unordered.contains_key(import))) {
+        unordered.remove(&lowest.clone());
+    }
+    assert!(unordered.is_empty(), "these modules are in a cycle of imports, or import one: {:#?}", unordered.keys());
 }
 
 /// `block_on` panics in async code. Clippy cannot forbid that of a runtime, because each async test calls it.

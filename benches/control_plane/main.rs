@@ -2,7 +2,7 @@
 //! JSON line per result to standard output, and the progress with the remaining time to standard error.
 //!
 //! ```text
-//! scripts/bench-control-plane [CASE...] [--allocations N] [--nodes N] [--servers N] [--rounds N] [--seconds N] [--tunnels]
+//! scripts/bench control-plane [CASE...] [--allocations N] [--nodes N] [--servers N] [--rounds N] [--seconds N] [--tunnels]
 //!   replay     jobs of 1,000 instances each: the time from the first submission until every instance is acknowledged as running, and the
 //!              memory before the replay, per node and per allocation; then the time from a SIGKILL until the restarted server responds
 //!   failover   the time from a SIGKILL of the leader of three servers until the next accepted write, for --rounds rounds

@@ -1,6 +1,6 @@
 //! Measures how much of a cluster is used before work is rejected, on a production trace. Also measures how few nodes can hold given work.
 //!
-//! Run it with `scripts/bench-packing --data DIR`. The folder must contain the openb trace (`openb_node_list_gpu_node.csv` and
+//! Run it with `scripts/bench packing --data DIR`. The folder must contain the openb trace (`openb_node_list_gpu_node.csv` and
 //! `openb_pod_list_*.csv` of Alibaba's cluster-trace-gpu-v2023). The method is that of Weng et al., "Beware of Fragmentation", USENIX ATC
 //! 2023: pods are drawn from one list until they request 130 % of all GPUs. They arrive one by one in random order and never end. A pod
 //! that does not fit is dropped. The baselines are reimplemented here; pannier's policy is the scheduler's own code.
@@ -22,14 +22,15 @@ use pannier_kit::table;
 use simulation::{Outcome, Policy};
 use trace::Trace;
 
-const USAGE: &str = "usage: bench-packing --data DIR [--seeds N] [--workload NAME] [--variations] [--plot DIR] [--json] [--no-compaction]
-       bench-packing --data DIR --replay [--workload NAME] [--json]
+const USAGE: &str =
+    "usage: scripts/bench packing --data DIR [--seeds N] [--workload NAME] [--variations] [--plot DIR] [--json] [--no-compaction]
+       scripts/bench packing --data DIR --replay [--workload NAME] [--json]
 
 --replay: the use of GPUs and the waits over time, with and without holding room for the first in line.
 --variations: also workloads with other proportions, made of the first one.
 
 DIR holds openb_node_list_gpu_node.csv and openb_pod_list_*.csv (see the trace's README). Example:
-  scripts/bench-packing --data ./openb --seeds 10 --plot /tmp/plots";
+  scripts/bench packing --data ./openb --seeds 10 --plot /tmp/plots";
 
 #[derive(Default)]
 struct Options {

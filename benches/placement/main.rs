@@ -1,6 +1,6 @@
 //! Measures the duration of scheduling decisions, for the packing core alone and for complete evaluations.
 //!
-//! Run it with `scripts/bench-placement`. Each case prints a line of a table, or with `--json` a line of JSON. Times are CPU times of the
+//! Run it with `scripts/bench placement`. Each case prints a line of a table, or with `--json` a line of JSON. Times are CPU times of the
 //! thread, since other work on the machine affects them less. The result is the median of all rounds. The ratio compares it to the slow
 //! reference scheduler of the tests (`src/control/scheduler/packing/reference.rs`), which is measured with the same fleet in the same run.
 //!
@@ -25,7 +25,9 @@ fn main() {
             "--quick" => quick = true,
             "--json" => json = true,
             "--help" | "-h" => {
-                println!("usage: bench-placement [--quick] [--json] [FILTER]\n\nrows whose name contains FILTER; --quick: few rounds");
+                println!(
+                    "usage: scripts/bench placement [--quick] [--json] [FILTER]\n\nrows whose name contains FILTER; --quick: few rounds"
+                );
                 return;
             }
             text => filter = text.to_owned(),

@@ -1,4 +1,4 @@
-//! Compares ways to send a file to a machine that has an earlier version of it. See `scripts/bench-deltas`.
+//! Compares ways to send a file to a machine that has an earlier version of it. See `scripts/bench deltas`.
 
 use std::collections::HashSet;
 use std::io::{self, Write as _};
@@ -29,7 +29,7 @@ type Failure = Box<dyn std::error::Error>;
 async fn main() -> Result<(), Failure> {
     let paths: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     let [old, new] = &paths[..] else {
-        println!("usage: scripts/bench-deltas OLD NEW");
+        println!("usage: scripts/bench deltas OLD NEW");
         return Ok(());
     };
     let old = Bytes::from(std::fs::read(old)?);

@@ -14,8 +14,8 @@ use serde_json::json;
 
 use super::AgentError;
 use super::clock::compare_with_closest;
+use super::cluster::known_servers::with_ports;
 use super::cluster::revocation::REVOKED_FILE;
-use super::cluster::start::with_ports;
 use super::configuration::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::configuration::config_file;
 use pannier_api::ROOT_SOCKET;

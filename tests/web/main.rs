@@ -331,7 +331,7 @@ fn the_keyboard_alone_is_enough() {
     enter(&mut browser, "the drain", "/draining|ineligible/.test(document.querySelector('.title').innerText)");
 }
 
-/// `scripts/bench-ui` measures this with more jobs, for longer, and on a release build.
+/// `scripts/bench ui` measures this with more jobs, for longer, and on a release build.
 #[test]
 fn a_page_stays_small_while_jobs_change() {
     const LOAD: Duration = Duration::from_secs(60);

@@ -14,7 +14,7 @@ use crate::api::no_server::NoServer;
 use crate::api::server_handle::LocalServer;
 use crate::configuration::config::AgentConfig;
 use crate::ingress;
-use crate::lifecycle::process::Parts;
+use crate::lifecycle::parts::Parts;
 use pannier_api::{ApiContext, Guard, ServeConfig};
 use pannier_front::{AuditLog, Auditor, Forwarder, Front, FrontConfig, LocalView, Protection, Role, TlsGuard, Tunnels};
 use pannier_rpc::RemoteLink;

@@ -7,6 +7,7 @@ pub(crate) mod local_access;
 pub(crate) mod local_agent;
 pub(crate) mod no_server;
 pub(crate) mod node_checks;
+mod node_errors;
 pub(crate) mod node_exec;
 pub(crate) mod node_handle;
 pub(crate) mod node_logs;

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::node_handle::error_of;
+use super::node_errors::error_of;
 use super::volume_import;
 use pannier_api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeError};
 use pannier_node::NodeHandle;

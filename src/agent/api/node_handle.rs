@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 
+use super::node_errors::error_of;
 use super::{node_checks, node_exec};
 use crate::images::node_images::LocalImages;
 use crate::images::server_images::ServerImages;
@@ -32,10 +33,9 @@ use pannier_model::{AllocClientStatus, AllocId, JobKey, NodeId, TaskState, TaskS
 use pannier_node::Control;
 use pannier_node::files::{AllocFiles, FilesError};
 use pannier_node::log_reader::{self, LogOrigin, LogReader, LogStream};
-use pannier_node::{Export, NodeError, NodeHandle};
+use pannier_node::{Export, NodeHandle};
 use pannier_rpc::results::{ResultCall, ResultResponse};
 use pannier_runtime::driver::TaskStats;
-use pannier_runtime::exec::ExecError;
 use pannier_util::metrics::MetricKey;
 use pannier_wire::types::allocation::{AllocationControlRequest, ControlAction};
 use pannier_wire::types::check::CheckResult;
@@ -472,24 +472,6 @@ fn files_error(error: FilesError) -> handles::NodeError {
         FilesError::NotFound(_) => handles::NodeError::FileNotFound(text),
         FilesError::IsDirectory(_) | FilesError::NotDirectory(_) | FilesError::NotRegular(_) => handles::NodeError::Invalid(text),
         FilesError::Io { .. } => handles::NodeError::Internal(text),
-    }
-}
-
-pub(crate) fn error_of(error: NodeError) -> handles::NodeError {
-    match error {
-        NodeError::UnknownAllocation(id) => handles::NodeError::UnknownAllocation(id.to_string()),
-        NodeError::UnknownTask { task, .. } => handles::NodeError::UnknownTask(task),
-        NodeError::NotMoving(_) => handles::NodeError::FileNotFound(error.to_string()),
-        NodeError::TaskNotRunning(_)
-        | NodeError::NothingRuns(_)
-        | NodeError::NeedsServers { .. }
-        | NodeError::NoTaskNamed(_)
-        | NodeError::Ending(_)
-        | NodeError::StillRuns(_)
-        | NodeError::VolumeInUse(_)
-        | NodeError::BadSignal(_)
-        | NodeError::Exec(ExecError::NotRunning | ExecError::Unsupported) => handles::NodeError::Invalid(error.to_string()),
-        other => handles::NodeError::Internal(other.to_string()),
     }
 }
 

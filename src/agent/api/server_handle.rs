@@ -32,7 +32,7 @@ use pannier_runtime::drivers::DriverRegistry;
 use pannier_scheduler::{DryRun, Explanation, Survey};
 use pannier_server::image_placement::ImagePlacement;
 use pannier_server::{Server, View, results};
-use pannier_state::image_holders::ImageHolders;
+use pannier_state::nodes::image_holders::ImageHolders;
 use pannier_state::requests::{Operation, ServerError};
 use pannier_state::{State, Store};
 use pannier_util::clock::Timestamp;

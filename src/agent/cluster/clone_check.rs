@@ -16,8 +16,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
+use super::known_servers::{remember, remembered};
 use super::messages::{BOOT, CHECK_BOOT, REPORT_CLONE, SERVERS};
-use super::start::{remember, remembered};
 use crate::AgentError;
 use pannier_model::boot::{BootClaim, BootId};
 use pannier_model::security::Identity;

@@ -21,6 +21,7 @@ pub mod bootstrap;
 pub mod clone_check;
 pub mod handover;
 pub mod join;
+pub mod known_servers;
 pub mod membership;
 pub mod messages;
 mod moved_server;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::clone_check::REFUSAL_FILE;
 use super::join::{self, join};
-use super::start::{SERVERS_FILE, remember, remembered, with_ports};
+use super::known_servers::{SERVERS_FILE, remember, remembered, with_ports};
 use super::trust::TrustDirectory;
 use crate::AgentError;
 use crate::storage::data_dir::{failed_in, make_private, set_aside};

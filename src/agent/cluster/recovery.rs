@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::known_servers::{SERVERS_FILE, remembered};
 use super::messages::{PEER_STATUS, PeerStatus, SERVERS};
-use super::start::{SERVERS_FILE, remembered};
 use super::trust::{self, TrustDirectory};
 use crate::AgentError;
 use crate::storage::data_dir::{failed_in, make_private, set_aside};
 use crate::storage::data_disk::DataDisk;
+use crate::storage::layout::FETCHED_STATE;
 use pannier_cli::stopped_agent::StateBackup;
 use pannier_model::security::{Identity, SavedMembers};
 use pannier_raft::{OpenedLog, Raft, RaftConfig, RaftError, ServerMember};
@@ -27,9 +28,6 @@ use pannier_util::clock::Timestamp;
 
 /// This file says that others may know the secrets of the lost servers, which include `encrypt` and the password of their backups.
 pub const COMPROMISED: &str = "server/recovered-after-theft";
-
-/// While this file is in the data directory, a start creates a cluster with the state in it.
-pub const FETCHED_STATE: &str = "server/recovered-state";
 
 /// The cluster that is created from [`FETCHED_STATE`] takes over the members in this file.
 const FETCHED_MEMBERS: &str = "server/recovered-members";

@@ -13,6 +13,7 @@ use super::attach::{self, Issuer};
 use super::bootstrap::Round;
 use super::clone_check::{CloneCheck, former_addresses};
 use super::join::{self, join, names_another_authority};
+use super::known_servers::{SERVERS_FILE, remember, remembered, with_ports};
 use super::membership::{self, Membership};
 use super::messages::Announcement;
 use super::moved_server;
@@ -25,12 +26,13 @@ use super::trust::{self, NewCluster, TrustDirectory};
 use crate::AgentError;
 use crate::api::http::{self, Backend};
 use crate::api::local_agent::LocalAgent;
-use crate::configuration::config::{AgentConfig, DEFAULT_RPC_PORT, SharedSecret};
+use crate::configuration::config::{AgentConfig, SharedSecret};
 use crate::configuration::role_config::{node_config, server_config};
 use crate::images::server_images::ServerImages;
 use crate::lifecycle::logging::LogLines;
-use crate::lifecycle::process::{Parts, prepare_network};
+use crate::lifecycle::parts::{Parts, prepare_network};
 use crate::network::listeners::{listen, listen_http};
+use crate::storage::layout::FETCHED_STATE;
 use crate::upgrade::sender::ProgramSender;
 use crate::upgrade::{Downloader, Upgrade};
 use pannier_auth::Secret;
@@ -42,13 +44,9 @@ use pannier_rpc::{Channel, Listener, ListenerConfig, NodeLink as _, RemoteLink};
 use pannier_server::node_link::LocalLink;
 use pannier_server::{Server, ServerError};
 use pannier_tls::{Credentials, TlsContext, write_private};
-use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
 use pannier_util::sync::lock;
-
-/// The servers that a member has last known, or has joined, below its data directory.
-pub const SERVERS_FILE: &str = "client/servers";
 
 pub async fn start(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
     info!(version = pannier_util::version::build(), data_dir = %data_dir.display(), "starting");
@@ -368,7 +366,7 @@ async fn initialize_security(server: &Server, data_dir: &Path, authority: Author
     }
     TrustDirectory::new(data_dir, "server").finish_bootstrap();
     info!(token_file = %path.display(), "a new cluster: its operator's token is in that file");
-    if data_dir.join(recovery::FETCHED_STATE).exists() {
+    if data_dir.join(FETCHED_STATE).exists() {
         println!("The cluster is recovered. The new token for its API (NOMAD_TOKEN) is in {}.", path.display());
         return Ok(());
     }
@@ -484,33 +482,6 @@ fn reject_lookups(servers: &[String]) -> Result<(), AgentError> {
         Some(lookup) => Err(AgentError::Join(format!("servers cannot be looked up by {lookup:?}: give their addresses or a DNS name"))),
         None => Ok(()),
     }
-}
-
-/// The servers known at the last run, one per line.
-pub fn remembered(path: &Path) -> Vec<String> {
-    std::fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).filter(|line| !line.is_empty()).collect()
-}
-
-/// The list must survive a power cut: a node that joined with `-join` may have no server in its configuration.
-pub fn remember(path: &Path, servers: &[String]) {
-    // An error is not fatal, because only the next start needs the list. The previous one stays.
-    if remembered(path) != servers
-        && let Err(error) = atomic_file::write(path, servers.join("\n").as_bytes(), Mode::Default, Durability::Synced)
-    {
-        warn!(path = %path.display(), %error, "the list of servers could not be stored");
-    }
-}
-
-/// Adds the default port to addresses without one.
-pub fn with_ports(servers: &[String]) -> Vec<String> {
-    let with_port = |server: &String| match server.parse::<IpAddr>() {
-        // Nomad's configurations contain the port of its gossip protocol.
-        Err(_) if server.ends_with(":4648") => server.replace(":4648", &format!(":{DEFAULT_RPC_PORT}")),
-        Ok(ip) => SocketAddr::new(ip, DEFAULT_RPC_PORT).to_string(),
-        Err(_) if server.contains(':') => server.clone(),
-        Err(_) => format!("{server}:{DEFAULT_RPC_PORT}"),
-    };
-    servers.iter().map(with_port).collect()
 }
 
 /// Also listens on loopback if none of `addresses` covers it, so that commands on this machine reach the agent.

@@ -6,13 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::de::{Deserialize as _, Deserializer, Error as _};
-
 use super::config_address;
 use super::config_audit::Audit;
 pub use super::config_client::ClientSection;
 use super::config_ingress::IngressSection;
 pub use super::config_server::{ServerSection, SharedSecret};
+use super::optional_port::OptionalPort;
 use pannier_api::ServeConfig;
 use pannier_auth::JoinTokenText;
 use pannier_front::BrowserGuard;
@@ -26,7 +25,6 @@ use pannier_runtime::drivers::raw_exec::RawExecOptions;
 use pannier_server::certificates;
 use pannier_util::log_file::LogFile;
 use pannier_util::settings;
-use pannier_util::settings::Setting;
 
 /// Nomad's default.
 pub const DEFAULT_RPC_PORT: u16 = 4647;
@@ -168,23 +166,6 @@ settings! {
     }
 }
 
-/// A port that 0, or -1 as in Consul, turns off.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct OptionalPort(pub Option<u16>);
-
-impl Setting for OptionalPort {
-    fn merge<'de, D: Deserializer<'de>>(&mut self, value: D) -> Result<(), D::Error> {
-        let port = i64::deserialize(value)?.max(0);
-        let port = u16::try_from(port).map_err(|_| D::Error::custom(format!("{port} is no port")))?;
-        self.0 = Some(port).filter(|port| *port > 0);
-        Ok(())
-    }
-
-    fn text(&self) -> String {
-        self.0.map_or_else(|| "off".to_owned(), |port| port.to_string())
-    }
-}
-
 /// How this agent joins a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterSection {
@@ -280,7 +261,7 @@ impl AgentConfig {
             problems.push("client.disable_remote_exec forbids what client.allow_node_exec allows: remove one of them".to_owned());
         }
         problems.extend(self.client.enabled.then(|| self.vault.problem()).flatten());
-        problems.extend(self.data_dir.as_deref().and_then(crate::storage::data_dir::foreign_owner));
+        problems.extend(self.data_dir.as_deref().and_then(crate::storage::layout::foreign_owner));
         let cluster = &self.cluster;
         if self.dev && self.names_others() {
             problems.push("a dev agent is alone: leave out -dev, or what names others (-bootstrap, -bootstrap-expect, -join)".to_owned());

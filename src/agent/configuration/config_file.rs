@@ -78,7 +78,7 @@ fn load_ignoring(args: &AgentArgs, ignored: &Ignored) -> Result<AgentConfig, Age
             return Err(AgentError::Configuration(vec![problem]));
         }
         let disabled = DisabledRoles { server: !with_all_roles.server.enabled, client: !with_all_roles.client.enabled };
-        if disabled.server && !config.server.enabled && data_dir.join(crate::cluster::recovery::FETCHED_STATE).exists() {
+        if disabled.server && !config.server.enabled && data_dir.join(crate::storage::layout::FETCHED_STATE).exists() {
             let problem = "`operator recover` has made this machine a server: remove `enabled = false` from its `server` block";
             return Err(AgentError::Configuration(vec![problem.to_owned()]));
         }

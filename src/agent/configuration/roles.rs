@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::config::AgentConfig;
-use crate::cluster::recovery::FETCHED_STATE;
+use crate::storage::layout::FETCHED_STATE;
 use pannier_cli::AgentArgs;
 use pannier_model::security::Role;
 use pannier_util::atomic_file::{self, Durability, Mode};

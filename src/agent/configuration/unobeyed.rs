@@ -10,7 +10,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::nomad_keys;
-use crate::storage::data_dir::VERSION;
+use crate::storage::layout::VERSION;
 use pannier_config::reading::WrongField;
 use pannier_util::atomic_file::{self, Durability, Mode};
 

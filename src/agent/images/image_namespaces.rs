@@ -7,7 +7,7 @@ use axum::http::Method;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::images::image_peers::text_of;
+use crate::images::responses::text_of;
 use pannier_front::Forwarder;
 use pannier_runtime::drivers::docker::Namespaces;
 use pannier_util::percent;

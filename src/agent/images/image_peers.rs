@@ -3,28 +3,23 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
-use axum::body::{Body, to_bytes};
-use axum::http::{Method, Response, StatusCode};
+use axum::http::Method;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
 
 use crate::images::layer_port::LayerPort;
 use crate::images::neighbour::{Introduction, SERVER_TIMEOUT};
-use pannier_api::NO_PATH_TO_NODE;
+use crate::images::responses::{body_of, not_understood, reply_of};
 use pannier_front::Forwarder;
 use pannier_images::{Contact, DeltaOrder, Neighbour, Peers};
 use pannier_model::NodeId;
 use pannier_model::security::Identity;
 use pannier_node::NodeHandle;
 use pannier_tls::TlsContext;
-use pannier_transfer::{MAX_REPLY_BYTES, Reply, Request, SourceError};
+use pannier_transfer::{Reply, Request, SourceError};
 use pannier_util::percent;
-
-/// Size limit of a response that is no blob, in bytes.
-const MAX_RESPONSE: usize = 64 << 10;
 
 pub struct ImagePeers {
     /// The node or the server that asks.
@@ -108,29 +103,4 @@ impl Peers for ImagePeers {
         let address = address.map_err(|error| format!("this node cannot listen at {own}: {error}"))?;
         Ok(Contact { address, member: self.tls.own().identity.to_string() })
     }
-}
-
-pub async fn reply_of(response: Response<Body>) -> Result<Reply, SourceError> {
-    Reply::from_bytes(&body_of(response).await?).map_err(|_| not_understood())
-}
-
-/// The body of a successful response.
-async fn body_of(response: Response<Body>) -> Result<Bytes, SourceError> {
-    let status = response.status();
-    if status == StatusCode::OK {
-        return to_bytes(response.into_body(), MAX_REPLY_BYTES).await.map_err(|error| SourceError::Unreachable(error.to_string()));
-    }
-    let text = text_of(response).await;
-    // A server that is overloaded, cut off, or without a connection to the holder has decided nothing.
-    let is_away = matches!(status.as_u16(), 429 | 502..=504) || text.starts_with(NO_PATH_TO_NODE);
-    let reason = format!("{} ({status})", text.trim());
-    Err(if is_away { SourceError::Unreachable(reason) } else { SourceError::Refused(reason) })
-}
-
-fn not_understood() -> SourceError {
-    SourceError::Refused("the answer is not understood".to_owned())
-}
-
-pub async fn text_of(response: Response<Body>) -> String {
-    String::from_utf8_lossy(&to_bytes(response.into_body(), MAX_RESPONSE).await.unwrap_or_default()).into_owned()
 }

@@ -7,5 +7,6 @@ pub(crate) mod layer_port;
 pub(crate) mod neighbour;
 pub(crate) mod node_images;
 pub(crate) mod registry_logins;
+mod responses;
 pub(crate) mod revert_images;
 pub(crate) mod server_images;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::images::image_peers::{reply_of, text_of};
 use crate::images::layer_port::Question;
+use crate::images::responses::{reply_of, text_of};
 use pannier_front::Forwarder;
 use pannier_images::{Digest, LayerState, Neighbour, digest_of};
 use pannier_model::security::Identity;

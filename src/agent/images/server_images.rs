@@ -18,7 +18,7 @@ use pannier_model::NodeId;
 use pannier_runtime::drivers::docker::StoredLogins as _;
 use pannier_server::Server;
 use pannier_server::node_link::LocalLink;
-use pannier_state::image_holders::holder_id;
+use pannier_state::nodes::image_holders::holder_id;
 use pannier_tls::TlsContext;
 use pannier_wire::types::images::{
     ImageContact, ImageCopy, ImageDigest, ImageDigestRequest, ImagePruneResponse, ImagePullRequest, NodeImage,

@@ -3,6 +3,7 @@
 pub(crate) mod idle;
 pub(crate) mod leave;
 pub(crate) mod logging;
+pub(crate) mod parts;
 pub(crate) mod process;
 pub(crate) mod service_manager;
 pub(crate) mod signals;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{Flock, FlockArg};
 
 use super::disk_reserve::DiskReserve;
+use super::layout::VERSION;
 use crate::AgentError;
 use crate::api::local_access;
 use crate::configuration::config::AgentConfig;
@@ -19,9 +20,6 @@ use pannier_util::random::random_u128;
 
 /// Version of the directory's layout. A newer one is refused.
 const FORMAT: u32 = 1;
-
-/// The file with that version.
-pub const VERSION: &str = "version";
 
 /// Prefix for the names of temporary directories.
 pub const TEMPORARY: &str = "pannier-dev-";
@@ -90,13 +88,6 @@ impl Drop for DataDir {
             tracing::warn!(path = %self.path.display(), %error, "the temporary data directory could not be removed");
         }
     }
-}
-
-/// The problem with a directory that Nomad uses. Both programs have `alloc`, `client` and `server` in theirs.
-pub fn foreign_owner(path: &Path) -> Option<String> {
-    let is_of_nomad = ["client/state.db", "server/raft/raft.db", "server/raft/peers.info"].iter().any(|file| path.join(file).exists());
-    (is_of_nomad && !path.join(VERSION).exists())
-        .then(|| format!("data_dir: {} has the state of Nomad, which pannier would damage: choose another directory", path.display()))
 }
 
 /// Moves those of `entries` that exist to a new directory in the data directory, and returns that. `None` if none of them exists.

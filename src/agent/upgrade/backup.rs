@@ -22,7 +22,7 @@ impl Backup {
         // Agents that share a program have one copy each.
         let path = program.with_file_name(format!("{}{}-{new_checksum}", prefix(program), std::process::id()));
         let create = || {
-            fs::copy(super::OWN_PROGRAM, &path)?;
+            fs::copy(pannier_helper::OWN_PROGRAM, &path)?;
             fs::set_permissions(&path, Permissions::from_mode(0o755))?;
             let backup = Self::open(path.clone())?;
             backup.file.sync_all()?;

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
-use super::{OWN_PROGRAM, OwnChecksum, sender};
+use super::{OwnChecksum, sender};
 use pannier_api::handles::ProgramContent;
+use pannier_helper::OWN_PROGRAM;
 use pannier_model::NodeId;
 use pannier_node::NodeHandle;
 use pannier_rpc::{Channel, NodeLink as _, RemoteLink, RpcError};

@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use self::backup::Backup;
 use super::AgentError;
 use pannier_api::handles::{ProgramContent, ProgramDownloads, ProgramHandle, ProgramRefused, ProgramState};
+use pannier_helper::OWN_PROGRAM;
 use pannier_util::blocking;
 use pannier_util::executable::Checksum;
 use pannier_util::file_id::FileId;
@@ -44,9 +45,6 @@ const RESPONSE_DELAY: Duration = Duration::from_millis(300);
 
 /// Where packages install the program.
 const PACKAGED: &str = "/usr/bin/pannier";
-
-/// The running program. The installed file may be another one by now.
-const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// The program of this process, and the state of its replacement.
 pub struct Upgrade {

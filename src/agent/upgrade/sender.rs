@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use super::{OWN_PROGRAM, OwnChecksum, Upgrade, checksum_of};
+use super::{OwnChecksum, Upgrade, checksum_of};
+use pannier_helper::OWN_PROGRAM;
 use pannier_model::NodeId;
 use pannier_model::agent_upgrade::AgentUpgrade;
 use pannier_model::security::Identity;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::objects::{AnyObject, Table};
+use crate::objects::{AnyObject, Table};
 use pannier_model::variable::Variable;
 use pannier_model::{Allocation, Deployment, Evaluation, Job, JobKey, Node};
 

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::objects::AnyWrite;
-use super::projects::ProjectChange;
-use super::request_records::RequestRecord;
-use super::runs::{DeletedRuns, NewCopies, NewRuns};
-use super::tables::Submission;
+use crate::jobs::projects::ProjectChange;
+use crate::objects::AnyWrite;
+use crate::requests::records::RequestRecord;
+use crate::runs::{DeletedRuns, NewCopies, NewRuns};
+use crate::tables::Submission;
 use pannier_codec::{CodecError, Persisted};
 use pannier_model::actor::Actor;
 use pannier_model::allocation::DesiredTransition;

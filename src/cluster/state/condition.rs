@@ -9,9 +9,9 @@ mod task;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::instance::Instance;
-use super::State;
-use super::problem_order::causes_first;
-use super::runs::outcome::failure_of_allocation;
+use crate::State;
+use crate::problems::order::causes_first;
+use crate::runs::outcome::failure_of_allocation;
 use pannier_model::download::{DownloadKey, Purpose};
 use pannier_model::node::DISK_PROBLEM;
 use pannier_model::{

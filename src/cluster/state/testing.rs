@@ -4,9 +4,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::State;
-use super::command::{Command, Request};
-use super::runs::{NewRun, NewRuns};
+use crate::State;
+use crate::command::{Command, Request};
+use crate::runs::{NewRun, NewRuns};
 use pannier_model::job::Parameterized;
 use pannier_model::plan::{Plan, Stop};
 use pannier_model::run::{BatchItem, RunParameters};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::State;
+use crate::State;
 use pannier_model::{Deployment, JobKey};
 
 impl State {

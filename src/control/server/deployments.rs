@@ -14,8 +14,8 @@ use pannier_model::deployment::description;
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::site::Site;
 use pannier_model::{AllocId, Deployment, DeploymentId, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation, Text};
-use pannier_state::explanation::job_command;
 use pannier_state::objects::Write;
+use pannier_state::problems::explanation::job_command;
 use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
 

@@ -19,7 +19,7 @@ use pannier_model::security::Identity;
 use pannier_model::{Eligibility, Job, Node, NodeId, Task, TaskGroup};
 use pannier_scheduler::suitable_nodes;
 use pannier_state::State;
-use pannier_state::image_holders::{ImageHolders, ImageServer, holder_id};
+use pannier_state::nodes::image_holders::{ImageHolders, ImageServer, holder_id};
 
 /// The groups that have the files of each image, by its namespace and id.
 type Users<'a> = BTreeMap<(&'a str, &'a str), Vec<(&'a Job, &'a TaskGroup)>>;

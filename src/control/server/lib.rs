@@ -82,7 +82,7 @@ pub use acl::rights;
 pub use autopilot::{HealthReport, ServerHealth};
 pub use nodes::heartbeats;
 pub use nodes::link as node_link;
-pub use pannier_state::request_id;
+pub use pannier_state::requests::request_id;
 pub use projects::NodeRoutes;
 pub use snapshots::SavedState;
 pub use view::View;

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 
 use super::{Server, ServerError};
 use pannier_model::workload_identity::Algorithm;
-use pannier_state::batch_requests::DeleteBatch;
+use pannier_state::requests::batches::DeleteBatch;
 use pannier_state::requests::{DeregisterJob, Operation, RetryJob, SetAllocationHealth, StopAllocation};
 use pannier_state::runs::DeletedRuns;
 

@@ -8,7 +8,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::{Server, ServerError, request_id};
 use pannier_raft::Consistency;
 use pannier_state::Command;
-use pannier_state::request_records::{Fingerprint, RequestRecord};
+use pannier_state::requests::records::{Fingerprint, RequestRecord};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 use pannier_util::sync::lock;

@@ -3,7 +3,6 @@
 //! A cluster runs one backup of a repository at a time. So a backup that finds the lock of another one removes it: the cluster has given
 //! up its holder. That holder may only be cut off, and so it confirms its lock before each snapshot and before each removal of a file.
 
-use std::io::Read as _;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -12,7 +11,6 @@ use std::time::Duration;
 use rustic_core::Id;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
-use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{BackupError, Result};
@@ -69,12 +67,10 @@ impl LockFile {
 
     fn decode(key: &Key, content: &[u8]) -> Option<Self> {
         let plain = key.decrypt(content)?;
-        let mut text = Vec::new();
         match plain.strip_prefix(&[COMPRESSED]) {
-            Some(compressed) => _ = StreamingDecoder::new(compressed).ok()?.read_to_end(&mut text).ok()?,
-            None => text.clone_from(&plain),
+            Some(compressed) => serde_json::from_slice(&zstd::decode_all(compressed).ok()?).ok(),
+            None => serde_json::from_slice(&plain).ok(),
         }
-        serde_json::from_slice(&text).ok()
     }
 
     /// It counts in both directions: a lock that was written under a wrong clock would otherwise stay for years.

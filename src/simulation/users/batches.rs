@@ -21,8 +21,8 @@ use pannier_model::{Text, namespace};
 use pannier_server::garbage::{self, GarbageConfig};
 use pannier_server::{Server, ServerError};
 use pannier_state::Command;
-use pannier_state::batch_requests::{BatchRun, CancelBatch, DispatchBatch, RetryBatch, RunSource, StartBatch};
 use pannier_state::command::Collected;
+use pannier_state::requests::batches::{BatchRun, CancelBatch, DispatchBatch, RetryBatch, RunSource, StartBatch};
 use pannier_state::requests::{DispatchInput, Request};
 
 /// Small, so that the records of a batch take several pages.

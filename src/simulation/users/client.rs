@@ -16,7 +16,7 @@ use pannier_raft::Consistency;
 use pannier_rpc::RpcError;
 use pannier_server::request_claims::{Claim, ClaimError};
 use pannier_server::{Server, ServerError, request_id};
-use pannier_state::request_records::Fingerprint;
+use pannier_state::requests::records::Fingerprint;
 use pannier_state::requests::{Request, Responder};
 use pannier_util::sync::lock;
 

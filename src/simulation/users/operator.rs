@@ -13,7 +13,7 @@ use crate::world::{Episode, node_id};
 use pannier_model::fleet::Hold;
 use pannier_model::maintenance::MaintenancePermissions;
 use pannier_model::{NodeId, namespace};
-use pannier_state::maintenance_requests::{MaintenanceStart, StartMaintenance};
+use pannier_state::requests::maintenance::{MaintenanceStart, StartMaintenance};
 use pannier_state::requests::{Drain, DrainNode, HoldNode};
 
 const DEADLINE: Duration = Duration::from_secs(15);

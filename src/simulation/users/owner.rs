@@ -20,10 +20,10 @@ use pannier_model::variable::{Items, VariableKey, VariableRequest};
 use pannier_model::{ConfigValue, DeploymentId, Job, JobKey, Text};
 use pannier_raft::Consistency;
 use pannier_state::Command;
+use pannier_state::requests::restarts::{RestartAction, RestartJob};
 use pannier_state::requests::{
     ChangeVariable, DeregisterJob, DispatchInput, DispatchJob, PromoteDeployment, RegisterJob, RevertJob, ScaleJob,
 };
-use pannier_state::restart_requests::{RestartAction, RestartJob};
 
 /// How often an owner looks at a canary.
 const CANARY_INTERVAL: Duration = Duration::from_secs(4);

@@ -8,7 +8,7 @@ use crate::scenario::replaced_box::SITE;
 use crate::world::node_id;
 use pannier_model::security::SecurityChange;
 use pannier_state::Command;
-use pannier_state::site_requests::{Boxes, ChangeSite, Consent, SiteAction};
+use pannier_state::requests::sites::{Boxes, ChangeSite, Consent, SiteAction};
 
 /// A replacement is refused while a box that works is out of reach. The operator tries again after this time.
 const RETRY: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use super::client::Client;
 use crate::world::World;
 use pannier_model::variable::{Items, VariableKey, VariableRequest};
 use pannier_model::volume_backup::{BackupSubject, Backups};
-use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
+use pannier_state::requests::backups::{ChangeBackups, RestoreVolume};
 use pannier_state::requests::{CancelSwitch, ChangeVariable, FailOverVolume, MoveAction, MoveVolume};
 
 /// The volume has some records after this time.

@@ -161,7 +161,7 @@ fn a_saved_store_continues_and_every_damage_is_noticed() {
 }
 
 /// The worst case: the task has a group, an allocation and a network of its own, and no two samples in a row are equal. The disk is
-/// sampled once a minute. `scripts/bench-history --size` prints the figure.
+/// sampled once a minute. `scripts/bench history --size` prints the figure.
 #[test]
 fn eight_days_of_a_task_take_at_most_15_kb() {
     use Metric::{

@@ -123,6 +123,7 @@ fn open(root: &File, path: &Path, flags: OFlag) -> io::Result<Option<File>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use pannier_strict_disk::StrictDisk;
 
     fn allocation(files: &[(&str, &str)]) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
@@ -154,5 +155,23 @@ mod tests {
         written.files.sort();
         assert_eq!(written.files, files.map(|(path, content)| (PathBuf::from(path), content.len() as u64)));
         written.sync(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn a_synced_result_survives_a_power_cut() {
+        let files = [("alloc/data/deep/table.csv", "1,2"), ("alloc/logs/t.stdout.0", "42\n"), ("alloc/tmp/t.outputs", "A=1")];
+        let dir = allocation(&[]);
+        let Some(disk) = StrictDisk::watch(dir.path()) else { return };
+        fs::create_dir(dir.path().join("alloc/data/deep")).unwrap();
+        fs::create_dir(dir.path().join("alloc/data/empty")).unwrap();
+        for (path, content) in files {
+            fs::write(dir.path().join(path), content).unwrap();
+        }
+        Written::list(dir.path()).unwrap().sync(dir.path()).unwrap();
+        disk.cut_power();
+        for (path, content) in files {
+            assert_eq!(fs::read_to_string(dir.path().join(path)).unwrap(), content, "{path}");
+        }
+        assert!(dir.path().join("alloc/data/empty").is_dir());
     }
 }

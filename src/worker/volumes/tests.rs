@@ -128,3 +128,20 @@ fn only_the_copy_that_was_moved_is_overwritten_when_its_volume_returns() {
     assert_eq!(fs::read_to_string(store.staging_path(id, 5).join("data")).unwrap(), "2");
     assert_eq!(store.retired_of(id).iter().map(|retired| retired.copy).collect::<Vec<_>>(), [1]);
 }
+
+#[test]
+fn a_committed_copy_and_its_retirement_survive_a_power_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::new(directory.path().join("volumes"));
+    let Some(disk) = pannier_strict_disk::StrictDisk::watch(directory.path()) else { return };
+    let id = VolumeId(1);
+    fs::write(store.stage(id, 1).unwrap().join("sales"), "42").unwrap();
+    let path = store.commit(id, 1).unwrap();
+    disk.cut_power();
+    assert_eq!(fs::read_to_string(path.join("sales")).unwrap(), "42");
+
+    store.retire(id, 1, Timestamp(1)).unwrap();
+    disk.cut_power();
+    assert!(store.copies(id).is_empty());
+    assert_eq!(store.retired_of(id).len(), 1);
+}

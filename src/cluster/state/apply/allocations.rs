@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::super::allocation_table::GROUP;
-use super::super::changes::AllocationChange;
-use super::super::command::Rejection;
 use super::Transaction;
+use crate::changes::AllocationChange;
+use crate::command::Rejection;
+use crate::memory::allocation_table::GROUP;
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, JobKey};
 use pannier_util::clock::Timestamp;

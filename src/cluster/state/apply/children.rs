@@ -1,7 +1,7 @@
 //! Jobs that launch other jobs: the children of periodic and parameterized jobs, and the record of their launches.
 
-use super::super::command::{Child, Rejection};
 use super::Transaction;
+use crate::command::{Child, Rejection};
 use pannier_model::queue::Series;
 use pannier_model::{Job, JobKey, Text};
 use pannier_util::clock::Timestamp;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::super::changes::AllocationChange;
-use super::super::command::Rejection;
 use super::{Change, Transaction};
+use crate::changes::AllocationChange;
+use crate::command::Rejection;
 use pannier_model::actor::ActorKind;
 use pannier_model::allocation::DeploymentHealth;
 use pannier_model::fleet::Progress;

@@ -1,8 +1,8 @@
 //! Removes finished rows. The leader picks them from an older state, so rows that have become active meanwhile are kept.
 
-use super::super::changes::AllocationChange;
-use super::super::command::Collected;
 use super::{Change, Transaction};
+use crate::changes::AllocationChange;
+use crate::command::Collected;
 use pannier_model::NodeStatus;
 
 impl Transaction<'_> {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::super::command::{IndexFound, Rejection};
-use super::super::tables::Submission;
 use super::{Change, Transaction};
+use crate::command::{IndexFound, Rejection};
+use crate::tables::Submission;
 use pannier_model::actor::Actor;
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::follow_image::ImageTag;

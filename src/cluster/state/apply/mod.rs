@@ -11,6 +11,7 @@ mod deployments;
 mod downloads;
 mod evaluations;
 mod garbage;
+mod invariants;
 mod jobs;
 mod log_writers;
 mod lost_volumes;
@@ -35,12 +36,12 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::changes::AllocationChange;
-use super::command::{Command, Rejection, Reply, Request};
-use super::job_status;
-use super::objects::Write;
-use super::runs::BatchKey;
-use super::{Change, Changes, State, Table};
+use crate::changes::AllocationChange;
+use crate::command::{Command, Rejection, Reply, Request};
+use crate::jobs::job_status;
+use crate::objects::Write;
+use crate::runs::BatchKey;
+use crate::{Change, Changes, State, Table};
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::namespace::Namespace;
 use pannier_model::node_pool::NodePool;
@@ -84,6 +85,9 @@ impl State {
         }
         let changes = transaction.changes;
         debug_assert!(outcome.is_ok() || changes.is_empty(), "a rejected command leaves nothing half done");
+        if cfg!(debug_assertions) {
+            invariants::check(self, index, &changes);
+        }
         for change in &changes {
             self.table_indexes.0[change.table() as usize] = index;
         }

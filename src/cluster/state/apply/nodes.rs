@@ -1,8 +1,8 @@
 //! Nodes: registration, status, eligibility, drain, removal.
 
-use super::super::changes::AllocationChange;
-use super::super::command::Rejection;
 use super::{Change, Transaction};
+use crate::changes::AllocationChange;
+use crate::command::Rejection;
 use pannier_model::node::{NodeEvent, NodeEventKind};
 use pannier_model::{AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, Node, NodeId, NodeStatus};
 use pannier_util::clock::Timestamp;

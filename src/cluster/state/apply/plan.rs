@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::super::changes::AllocationChange;
 use super::Transaction;
+use crate::changes::AllocationChange;
 use pannier_model::compact::ThinVec;
 use pannier_model::fit::Usage;
 use pannier_model::plan::{InPlaceUpdate, MIN_PRIORITY_GAP, Run, Stop};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Transaction;
 use super::jobs::check_index;
-use crate::projects::{JobChange, NextVersion, ProjectChange};
+use crate::jobs::projects::{JobChange, NextVersion, ProjectChange};
 use crate::{Rejection, State};
 use pannier_model::variable::{VariableChange, VariableKey};
 use pannier_model::{Job, JobKey, JobType, Text};

@@ -8,6 +8,7 @@ mod ids;
 mod jobless;
 pub(crate) mod outcome;
 mod results;
+pub mod search;
 mod tokens;
 
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::allocation_table::AllocationTable;
+use crate::memory::allocation_table::AllocationTable;
 use pannier_model::{AllocId, Allocation, JobType, NodeId, fixtures};
 
 /// Ids that are equal, consecutive, differ only in one half, or lie at the ends.

@@ -2,7 +2,7 @@
 //! `tests/golden/`. A change that alters them needs a new version of [`Request`] or of a snapshot's rows and a migration, not new files.
 
 use crate::command::{Child, Collected, Command, Request};
-use crate::request_records::{Fingerprint, RequestRecord};
+use crate::requests::records::{Fingerprint, RequestRecord};
 use crate::runs::{BatchOptions, NewRun, NewRuns};
 use crate::{State, snapshot};
 use pannier_model::allocation::DesiredTransition;
@@ -298,8 +298,8 @@ fn new_copies(at: Timestamp) -> crate::runs::NewCopies {
     crate::runs::NewCopies { pack: Some(HashedFile { id: FileId([5; 32]), bytes: 19 }), outcomes, at }
 }
 
-fn project_change(at: Timestamp) -> crate::projects::ProjectChange {
-    use crate::projects::{JobChange, NextVersion, ProjectChange};
+fn project_change(at: Timestamp) -> crate::jobs::projects::ProjectChange {
+    use crate::jobs::projects::{JobChange, NextVersion, ProjectChange};
     let job = JobChange { id: "shop".into(), check_index: 1, failed_since: Some(2), version: NextVersion::Stopped, evaluation: None };
     let variables = vec![("nomad/jobs/shop/web".into(), pannier_model::variable::VariableChange::Record)];
     let project = pannier_model::JobKey::new("default", "shop");

@@ -19,8 +19,8 @@ mod services;
 mod variables;
 mod volume_indexes;
 
-use super::command::{Command, Rejection, Reply, Request};
-use super::{Changes, State};
+use crate::command::{Command, Rejection, Reply, Request};
+use crate::{Changes, State};
 
 /// Applies a command at the next index.
 fn apply(state: &mut State, command: Command) -> (Result<Reply, Rejection>, Changes) {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::jobs::projects::{JobChange, NextVersion, ProjectChange, VersionName};
 use crate::objects::{AgreedLevel, Object as _, Write};
-use crate::projects::{JobChange, NextVersion, ProjectChange, VersionName};
 use pannier_model::node_revert::NodeRevert;
 use pannier_model::project::PROJECT_KEY;
 use pannier_model::project_release::{ProjectRelease, ReleaseCause, Rollback};

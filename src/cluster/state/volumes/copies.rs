@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::explanation::namespace_flag;
+use crate::problems::explanation::namespace_flag;
 use crate::{State, VolumeFeature, visits};
 use pannier_model::volume::VolumeStatus;
 use pannier_model::volume_backup::{BackupSubject, Backups};

@@ -14,8 +14,8 @@ use imbl::OrdSet;
 
 use self::copy_index::CopyIndex;
 use self::features::VolumesByFeature;
-use super::sites::SiteIndex;
-use super::{Change, JobFeature, State, visits};
+use crate::nodes::sites::SiteIndex;
+use crate::{Change, JobFeature, State, visits};
 use pannier_model::group::VolumeRequest;
 use pannier_model::volume::VolumeClaim;
 use pannier_model::volume_access::{NamedVolumes, VolumeWriter, is_exclusive};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::explanation::namespace_flag;
+use crate::problems::explanation::namespace_flag;
 use crate::{JobFeature, State};
 use pannier_model::backup_policy::BackupPolicy;
 use pannier_model::backup_retention::RetentionCut;

@@ -1,7 +1,7 @@
 //! What the copies of current and former standbys offer when a volume's own copy cannot be used.
 
 use crate::State;
-use crate::explanation::namespace_flag;
+use crate::problems::explanation::namespace_flag;
 use crate::volume_copies::ListedCopy;
 use pannier_model::standby::{FailoverMode, Readiness};
 use pannier_model::{NodeStatus, Volume};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use super::State;
+use crate::State;
 use pannier_model::workflow::{Condition, Dependency, Gate, Step, StepGraph, StepWork, Variables};
 use pannier_model::{AllocId, Allocation, EvalId, Job, JobKey, JobRef, Text};
 use pannier_util::clock::Timestamp;

@@ -10,7 +10,7 @@ use pannier_model::batch::Batch;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::run::{RunCause, RunFailure};
 use pannier_state::State;
-use pannier_state::explanation::{job_command, namespace_flag};
+use pannier_state::problems::explanation::{job_command, namespace_flag};
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 

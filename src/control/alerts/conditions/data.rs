@@ -10,7 +10,7 @@ use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::source::Source;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 

@@ -15,8 +15,8 @@ use pannier_model::run::IMAGE_RUNS;
 use pannier_model::{Allocation, DeploymentStatus, Job, JobKey, JobStatus, Task, TaskState, event_kind};
 use pannier_state::State;
 use pannier_state::condition::{ConditionDetails, Example, JobHealth, JobProblem, ProblemKind};
-use pannier_state::explanation::{job_command, project_at_sites, status_command};
-use pannier_state::problem_order::needed_groups;
+use pannier_state::problems::explanation::{job_command, project_at_sites, status_command};
+use pannier_state::problems::order::needed_groups;
 use pannier_util::clock::Timestamp;
 
 /// How long a rollback, a late run or a failed batch of images is listed. None of them needs a repair that would end it.

@@ -10,7 +10,7 @@ use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::{Job, Node, event_kind};
 use pannier_state::State;
-use pannier_state::explanation::job_command;
+use pannier_state::problems::explanation::job_command;
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
 

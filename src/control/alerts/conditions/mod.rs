@@ -32,7 +32,7 @@ use pannier_model::route_failure::IngressObservation;
 use pannier_model::source::Source;
 use pannier_model::{JobKey, NodeId, Text};
 use pannier_state::State;
-use pannier_state::problem_order::CauseOrder;
+use pannier_state::problems::order::CauseOrder;
 use pannier_util::clock::Timestamp;
 
 pub use self::batches::described_batch;

@@ -8,7 +8,7 @@ use pannier_model::project_release::{ProjectRelease, ReleaseFailure, ReleasePhas
 use pannier_model::source::SourceJobState;
 use pannier_model::{Job, JobKey};
 use pannier_state::State;
-use pannier_state::explanation::{namespace_flag, project_command};
+use pannier_state::problems::explanation::{namespace_flag, project_command};
 use pannier_util::clock::Timestamp;
 
 /// Call this after the conditions of jobs were added. It replaces those about the deployments of the same release.

@@ -7,7 +7,7 @@ use pannier_model::condition::{ConditionKind, Subject};
 use pannier_model::fleet::StageState;
 use pannier_model::{DeploymentStatus, Job};
 use pannier_state::State;
-use pannier_state::explanation::{fleet_command, namespace_flag};
+use pannier_state::problems::explanation::{fleet_command, namespace_flag};
 
 pub(super) fn add_approvals(found: &mut Conditions, state: &State) {
     for job in state.sampled_jobs().filter(|job| !job.stop) {

@@ -6,7 +6,7 @@ use pannier_model::condition::{Condition, ConditionKind};
 use pannier_model::restart::{Cause, Restart, Wait};
 use pannier_model::verdict::Failure;
 use pannier_state::State;
-use pannier_state::explanation::{job_command, namespace_flag};
+use pannier_state::problems::explanation::{job_command, namespace_flag};
 
 pub(super) fn add(found: &mut Conditions, state: &State) {
     for restart in state.objects::<Restart>().filter(|restart| restart.is_running()) {

@@ -7,7 +7,7 @@ use pannier_model::condition::{Condition, ConditionKind};
 use pannier_model::node_revert::{short_list, site_and_name};
 use pannier_model::{Job, TaskGroup};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 
 pub(super) fn condition_of(state: &State, job: &Job) -> Option<Condition> {
     if job.job_type.is_batch() {

@@ -9,7 +9,7 @@ use pannier_model::ingress::{Ingress, RoutedService};
 use pannier_model::route_failure::RouteFailure;
 use pannier_model::{Job, Node, Text};
 use pannier_state::State;
-use pannier_state::explanation::{namespace_flag, status_command};
+use pannier_state::problems::explanation::{namespace_flag, status_command};
 use pannier_util::clock::Timestamp;
 
 /// From this share of failed requests at one ingress on, in per cent, an alert begins.

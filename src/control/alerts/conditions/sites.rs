@@ -10,7 +10,7 @@ use pannier_model::condition::ConditionKind;
 use pannier_model::node_revert::{short_list, site_and_name};
 use pannier_model::{DeploymentStatus, Job};
 use pannier_state::State;
-use pannier_state::explanation::{command_for, fleet_command};
+use pannier_state::problems::explanation::{command_for, fleet_command};
 use pannier_util::clock::Timestamp;
 
 /// Every window opens within this time.

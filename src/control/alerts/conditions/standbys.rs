@@ -8,7 +8,7 @@ use pannier_model::standby::{Failover, LOSS_SHOWN, Loss, Readiness};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, NodeStatus, VolumeId};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 
 pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {

@@ -8,7 +8,7 @@ use pannier_model::NodeId;
 use pannier_model::condition::{Condition, ConditionKind};
 use pannier_model::start_failure::Work;
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 
 pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {

@@ -5,7 +5,7 @@ use pannier_model::condition::{Condition, ConditionKind, Subject};
 use pannier_model::volume::VolumeStatus;
 use pannier_model::{NodeStatus, Volume};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_state::volume_copies::Conflict;
 
 pub(super) fn add(found: &mut Conditions, state: &State) {

@@ -7,7 +7,7 @@ use pannier_model::condition::{Condition, ConditionKind, Subject};
 use pannier_model::volume_backup::{BackupSubject, Backups, CANCELLED};
 use pannier_model::volume_move::{MovePhase, TrialStatus, VolumeMove};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 
 pub(super) fn add(found: &mut Conditions, state: &State, now: Timestamp) {

@@ -6,7 +6,7 @@ use super::*;
 use crate::{ContainerState, Note, Plan, Refusal, Submission};
 use pannier_model::backup_policy::{BackupPolicy, BackupTarget};
 use pannier_model::in_place::runs_alike;
-use pannier_model::project::{value_item, values_path};
+use pannier_model::project::{DEFAULTS_KEY, Defaults, value_item, values_path};
 use pannier_model::project_release::ServiceChange::{self, Removed, Replaced, Scaled};
 use pannier_model::release::Release;
 use pannier_model::variable::Items;
@@ -121,6 +121,34 @@ fn another_volume_under_a_service_needs_consent() {
     );
     assert!(plan.writes.is_empty());
     assert!(world.try_plan(&Submission { switches_volumes: true, ..Submission::new(change) }).unwrap().release().is_some());
+}
+
+/// The files of a service that writes to `/data`: in a directory of the node, or in a volume that the files fill.
+fn with_bound_data(is_volume: bool) -> Files {
+    let text = |text: &str| ConfigValue::String(text.to_owned());
+    let mut web = service("web:1");
+    let (key, item) = if is_volume {
+        web = with_volume(web, "shop_bind-data");
+        web.volumes.values_mut().for_each(|request| request.name = "bind-data".into());
+        let setting = [("target".to_owned(), text("/data")), ("no_copy".to_owned(), ConfigValue::Bool(true))];
+        ("volume_setting", ConfigValue::Map(setting.into()))
+    } else {
+        ("volumes", text("/srv/shop/data:/data"))
+    };
+    web.tasks[0].config = ConfigValue::Map([("image".to_owned(), text("web:1")), (key.to_owned(), ConfigValue::List(vec![item]))].into());
+    let mut files = files_of([web]);
+    files.jobs[0].job.meta.insert(DEFAULTS_KEY.into(), Defaults::Docker.name().into());
+    files
+}
+
+#[test]
+fn only_the_present_files_may_take_the_place_of_a_directory_of_the_node() {
+    let mut world = World::running(with_bound_data(true));
+    let to_directory = Submission { switches_volumes: true, ..Submission::new(up(with_bound_data(false))) };
+    world.apply(world.try_plan(&to_directory).unwrap().writes);
+    assert_eq!(world.plan(up(with_bound_data(true))).refusals, []);
+    let rollback = world.plan(Change::Rollback { target: crate::RollbackTarget::Release(1), repeats_steps: false });
+    assert!(matches!(rollback.refusals[..], [Refusal::OtherVolume { .. }]), "{:?}", rollback.refusals);
 }
 
 #[test]

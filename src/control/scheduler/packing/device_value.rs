@@ -16,7 +16,7 @@
 //!
 //! The form and the factor 8 were chosen while looking at about half of that paper's nine workloads (which ones is not recorded). Any
 //! factor from 4 to 20 does nearly as well. Eight more workloads, made from its `default` with other proportions
-//! (`scripts/bench-packing --variations`), were only measured after everything was chosen: for seven of them 0.3 to 7.4 percentage points
+//! (`scripts/bench packing --variations`), were only measured after everything was chosen: for seven of them 0.3 to 7.4 percentage points
 //! more of the devices are allocated than with FGD, for one as many.
 //!
 //! Nobody has to configure what is typical: it follows from what runs. The table holds the most common shapes that together make up 95 %

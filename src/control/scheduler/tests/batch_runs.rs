@@ -107,6 +107,17 @@ fn a_failed_start_waits_for_the_busy_node_and_uses_no_retry() {
 }
 
 #[test]
+fn a_failed_start_is_not_repeated_if_no_other_node_suits_the_run() {
+    let mut state = FakeState::new(2);
+    let mut tied = batch_run(0, 100);
+    tied.constraints.push(testing::constraint("${node.unique.id}", "=", &NodeId(1).to_string()));
+    let tied = start(&mut state, tied);
+    assert_eq!(fail(&mut state, &tied, None), 1);
+    assert_eq!(node_of(&state, &tied), None);
+    assert!(blocked(&state).is_empty(), "the run has ended");
+}
+
+#[test]
 fn a_start_that_fails_everywhere_is_tried_on_at_most_three_nodes() {
     for (nodes, starts) in [(1, 1), (2, 2), (10, 3)] {
         let mut state = FakeState::new(nodes);

@@ -12,8 +12,8 @@ use pannier_alerts::{Failure, Message, outbox};
 use pannier_model::alert::AlertChannel;
 use pannier_model::variable::{Items, VariableKey};
 use pannier_state::State;
-use pannier_state::alert_requests::{PutAlertChannel, SavedAlertChannel};
 use pannier_state::objects::Write;
+use pannier_state::requests::alerts::{PutAlertChannel, SavedAlertChannel};
 use pannier_util::clock::Timestamp;
 
 pub(super) use controller::Alerts;

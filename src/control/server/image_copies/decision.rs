@@ -1,7 +1,7 @@
 //! Decides which nodes hold a pushed image.
 
 use pannier_model::pushed_image::{COPIES, CopyStatus, Holder, PushedImage, Targets};
-use pannier_state::image_holders::ImageHolders;
+use pannier_state::nodes::image_holders::ImageHolders;
 
 /// The image with the holders that it should have. `is_wanted`: it has a name, or a job needs it.
 ///
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
     use pannier_model::NodeId;
     use pannier_state::State;
-    use pannier_state::image_holders::ImageServer;
+    use pannier_state::nodes::image_holders::ImageServer;
 
     fn with_holders(state: &State, image: &PushedImage, targets: &Targets, is_wanted: bool) -> PushedImage {
         super::with_holders(&ImageHolders { state, servers: Vec::new() }, image, targets, is_wanted)

@@ -16,7 +16,7 @@ use crate::{DispatchInput, Dispatched, Server, ServerError, check_registration, 
 use pannier_model::batch::{Batch, BatchLimits, MAX_POSITIONS};
 use pannier_model::run::{IMAGE_RUN_PREFIX, RunParameters};
 use pannier_model::{Job, JobKey, Text};
-use pannier_state::batch_requests::{BatchDispatched, CancelBatch, DispatchBatch};
+use pannier_state::requests::batches::{BatchDispatched, CancelBatch, DispatchBatch};
 use pannier_state::runs::{BatchOptions, KnownRun, NewRun, NewRuns};
 use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;

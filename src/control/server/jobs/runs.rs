@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pannier_model::Job;
 use pannier_state::Command;
-use pannier_state::projects::NextVersion;
+use pannier_state::jobs::projects::NextVersion;
 
 /// Sets [`Job::run`] in the runs that the command registers.
 pub(crate) fn mark_runs(command: &mut Command) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::ServerError;
 use pannier_model::{AllocClientStatus, Allocation, Job};
 use pannier_state::State;
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;
 

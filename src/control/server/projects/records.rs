@@ -3,8 +3,8 @@
 use crate::{Server, ServerError};
 use pannier_model::JobKey;
 use pannier_model::project::{Defaults, ProjectRecord};
+use pannier_state::jobs::projects::{JobChange, NextVersion};
 use pannier_state::objects::{AnyWrite, Write};
-use pannier_state::projects::{JobChange, NextVersion};
 use pannier_state::{Command, State};
 
 /// The largest number of records that one command deletes.

@@ -14,7 +14,7 @@ use pannier_model::project_release::ProjectRelease;
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions};
 use pannier_model::{AllocId, Allocation, JobKey, Text};
 use pannier_state::State;
-use pannier_state::restart_requests::{RestartAction, RestartJob};
+use pannier_state::requests::restarts::{RestartAction, RestartJob};
 use pannier_util::clock::Timestamp;
 
 /// An order is sent again if the node has reported no start for this long.

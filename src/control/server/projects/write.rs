@@ -16,8 +16,8 @@ use pannier_model::variable::{VariableChange, VariableKey, check_items, check_pa
 use pannier_model::{Allocation, EvalTrigger, Job, JobKey, Text};
 use pannier_releases::{JobAction, JobWrite, VariableWrite, Writes, item_with_value};
 use pannier_state::command::IndexFound;
+use pannier_state::jobs::projects::{JobChange, NextVersion, ProjectChange};
 use pannier_state::objects::{AnyWrite, Write};
-use pannier_state::projects::{JobChange, NextVersion, ProjectChange};
 use pannier_state::{Command, Rejection, State, Submission};
 use pannier_util::clock::Timestamp;
 

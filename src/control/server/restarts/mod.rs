@@ -19,7 +19,7 @@ use crate::{Server, ServerError};
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions, RestartStatus, RestartedInstance, Slot, Wait};
 use pannier_model::{Allocation, Job, Text};
 use pannier_state::objects::Write;
-use pannier_state::restart_requests::{RestartAction, RestartJob};
+use pannier_state::requests::restarts::{RestartAction, RestartJob};
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
 

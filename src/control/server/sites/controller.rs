@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::step::{self, Step};
 use super::{rows, write_of};
@@ -15,7 +16,7 @@ use crate::{Server, ServerError};
 use pannier_model::site::{Replacement, Site};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, Text, Volume};
-use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
+use pannier_state::requests::backups::{ChangeBackups, RestoreVolume};
 use pannier_state::{Command, State, Table};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
@@ -96,8 +97,11 @@ async fn advance(server: &Server, name: &str) -> Result<(), ServerError> {
         },
         Step::Move(row) => server.write_move(&state, &row).await.map(drop),
         Step::Restore(volume, node) => restore(server, &state, &volume, node).await,
-        Step::Wait => Ok(()),
-        Step::Blocked(problem) => Err(ServerError::Invalid(vec![problem])),
+        Step::Wait(cause) => {
+            debug!(site = name, ?cause, "the replacement waits");
+            Ok(())
+        }
+        Step::Blocked(obstacle) => Err(ServerError::Invalid(vec![obstacle.to_string()])),
     };
     let problem: Option<Text> = match outcome {
         Ok(()) => None,

@@ -10,6 +10,7 @@ mod rows;
 mod step;
 #[cfg(test)]
 mod tests;
+mod wait;
 
 pub(crate) use controller::SiteKeeper;
 

@@ -9,7 +9,7 @@ use pannier_model::volume::{MKDIR_PLUGIN, VolumeStatus};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, Text, Volume, VolumeId};
 use pannier_state::State;
-use pannier_state::site_requests::{Boxes, Consent, DataSource, ReplacementPlan};
+use pannier_state::requests::sites::{Boxes, Consent, DataSource, ReplacementPlan};
 use pannier_util::clock::Timestamp;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -7,7 +7,7 @@ use crate::{Server, ServerError};
 use pannier_model::site::Site;
 use pannier_model::{NodeId, Volume};
 use pannier_state::objects::{AnyWrite, Write};
-use pannier_state::site_requests::{ChangeSite, ReplacementPlan, SiteAction, SiteChanged};
+use pannier_state::requests::sites::{ChangeSite, ReplacementPlan, SiteAction, SiteChanged};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::wait::{Obstacle, Wait, WayOut};
 use super::{is_assigned, name_of, plan, write_of};
 use crate::volumes::moves::cancellation;
 use crate::volumes::moves::decision::{absent_node, awaits_download};
@@ -15,7 +16,7 @@ use pannier_model::volume_move::{MovePhase, VolumeMove};
 use pannier_model::{AllocClientStatus, Allocation, Job, JobType, NodeId, Volume};
 use pannier_state::State;
 use pannier_state::objects::{AnyWrite, Write};
-use pannier_state::site_requests::{DataSource, ReplacementPlan};
+use pannier_state::requests::sites::{DataSource, ReplacementPlan};
 use pannier_util::backoff;
 use pannier_util::clock::Timestamp;
 
@@ -32,21 +33,19 @@ pub(super) enum Step {
     Move(Box<VolumeMove>),
     /// Restores the newest backup on this node.
     Restore(Arc<Volume>, NodeId),
-    /// A box has to join, or an operation on a volume has to end.
-    Wait,
-    /// With the reason, for users.
-    Blocked(String),
+    Wait(Wait),
+    Blocked(Obstacle),
 }
 
 pub(super) fn next(state: &State, site: &Site, replacement: &Replacement, now: Timestamp) -> Step {
     let Some(new) = replacement.new else {
         let joined = site.waiting.iter().copied().find(|id| *id != replacement.old && is_assigned(state, *id, site));
-        let Some(new) = joined else { return Step::Wait };
+        let Some(new) = joined else { return Step::Wait(Wait::NewBox) };
         let replacement = Some(Replacement { new: Some(new), ..replacement.clone() });
         return Step::Write(vec![write_of(Site { replacement, ..site.clone() }, now)]);
     };
     if !state.serves_site(new, &site.name) {
-        return Step::Blocked(format!("the new box {} is not ready, or has left the site", name_of(state, new)));
+        return Step::Blocked(Obstacle::NewBoxAway(name_of(state, new).to_string()));
     }
     let plan = plan::between(state, site, replacement.old, Some(new));
     let mut latest_moves = plan.volumes.iter().filter_map(|(volume, _)| state.moves_of_volume(volume.id).next());
@@ -54,25 +53,27 @@ pub(super) fn next(state: &State, site: &Site, replacement: &Replacement, now: T
         if has_other_sources(replacement, row) {
             return Step::Write(cancellation(state, row.number, now));
         }
-        return Step::Blocked(format!("the old box is not ready. {}", way_out(state, site, replacement)));
+        return Step::Blocked(Obstacle::OldBoxAway(way_out(state, site, replacement)));
     }
     if let Some(volume) = needless_restore(state, replacement, &plan) {
         return Step::Write(restore_cancellation(state, volume, now));
     }
-    if plan.volumes.iter().any(|(volume, _)| matches!(volume.operation, Some(VolumeOperation::Move | VolumeOperation::Restore))) {
+    if let Some((busy, _)) =
+        plan.volumes.iter().find(|(volume, _)| matches!(volume.operation, Some(VolumeOperation::Move | VolumeOperation::Restore)))
+    {
         let failure = plan.volumes.iter().find_map(|(volume, _)| failed_restore(state, replacement, volume));
         let of_download = || plan.volumes.iter().find_map(|(volume, _)| failure_before_download(state, replacement, volume));
-        return failure.map(|(_, problem)| problem).or_else(of_download).map_or(Step::Wait, Step::Blocked);
+        return failure.map(|(_, problem)| problem).or_else(of_download).map_or(Step::Wait(Wait::Operation(busy.id)), Step::Blocked);
     }
     if let Some(own) = plan.displaced.first() {
-        return Step::Blocked(format!("the new box has a volume {:?} of its own; repeat `pannier site replace` to delete it", own.name));
+        return Step::Blocked(Obstacle::OwnVolume(own.name.clone()));
     }
     let sources = match accepted_sources(state, site, replacement, &plan) {
         Ok(sources) => sources,
         Err(problem) => return Step::Blocked(problem),
     };
-    if sources.moved.iter().chain(&sources.restored).any(|volume| volume.operation.is_some()) {
-        return Step::Wait;
+    if let Some(busy) = sources.moved.iter().chain(&sources.restored).find(|volume| volume.operation.is_some()) {
+        return Step::Wait(Wait::Operation(busy.id));
     }
     if let Some(volume) = sources.restored.first() {
         let failure = failed_restore(state, replacement, volume).filter(|(began, _)| now.waited_since(*began) < RESTORE_INTERVAL);
@@ -87,16 +88,12 @@ pub(super) fn next(state: &State, site: &Site, replacement: &Replacement, now: T
     }
     match move_together(state, &together, new, now) {
         Ok(row) => Step::Move(Box::new(VolumeMove { waits_for_nodes: !has_other_sources(replacement, &row), ..row })),
-        Err(problem) => Step::Blocked(problem),
+        Err(problem) => Step::Blocked(Obstacle::RefusedMove(problem)),
     }
 }
 
-/// What follows for a copy that cannot read from the old box.
-fn way_out(state: &State, site: &Site, replacement: &Replacement) -> String {
-    if state.is_node_revoked(replacement.old) {
-        return format!("It is revoked; to go on without it, repeat `pannier site replace {}`", site.name);
-    }
-    format!("The copy goes on when that is back; if it is lost, repeat `pannier site replace {}`", site.name)
+fn way_out(state: &State, site: &Site, replacement: &Replacement) -> WayOut {
+    if state.is_node_revoked(replacement.old) { WayOut::Revoked(site.name.clone()) } else { WayOut::MayReturn(site.name.clone()) }
 }
 
 /// Whether the operator has agreed to do without the old box for all volumes of a move. Otherwise the move waits for that box.
@@ -130,7 +127,7 @@ fn needless_restore<'a>(state: &State, replacement: &Replacement, plan: &'a Repl
 }
 
 /// No volume gets a worse source than the operator has accepted.
-fn accepted_sources<'a>(state: &State, site: &Site, replacement: &Replacement, plan: &'a ReplacementPlan) -> Result<Sources<'a>, String> {
+fn accepted_sources<'a>(state: &State, site: &Site, replacement: &Replacement, plan: &'a ReplacementPlan) -> Result<Sources<'a>, Obstacle> {
     let prefers_backups = keeps_to_backups(state, replacement);
     let mut sources = Sources::default();
     for (volume, source) in &plan.volumes {
@@ -139,9 +136,7 @@ fn accepted_sources<'a>(state: &State, site: &Site, replacement: &Replacement, p
             DataSource::OldBox if !(accepts_backup && prefers_backups) => sources.moved.push(volume),
             DataSource::OldBox | DataSource::Backup(_) if accepts_backup => sources.restored.push(volume),
             _ if replacement.given_up.contains(&volume.id) => {}
-            _ => {
-                return Err(format!("volume {:?} cannot be read on the old box. {}", volume.name, way_out(state, site, replacement)));
-            }
+            _ => return Err(Obstacle::UnreadableVolume(volume.name.clone(), way_out(state, site, replacement))),
         }
     }
     Ok(sources)
@@ -153,31 +148,31 @@ fn was_restored(state: &State, replacement: &Replacement, volume: &Volume) -> bo
 }
 
 /// The start and the cause of the volume's last restore, if that belongs to the replacement and has failed.
-fn failed_restore(state: &State, replacement: &Replacement, volume: &Volume) -> Option<(Timestamp, String)> {
+fn failed_restore(state: &State, replacement: &Replacement, volume: &Volume) -> Option<(Timestamp, Obstacle)> {
     let last = state.object::<Backups>(&BackupSubject::Volume(volume.id))?.last_run.as_ref()?;
     if !last.is_restore || last.started_at < replacement.started_at {
         return None;
     }
     let error = last.error.as_ref()?;
-    Some((last.started_at, format!("the restore of volume {:?} has failed, and is repeated: {error}", volume.name)))
+    Some((last.started_at, Obstacle::FailedRestore { volume: volume.name.clone(), cause: error.to_string() }))
 }
 
 /// The cause of the last move's end, during the pause after it.
-fn recent_failure(state: &State, replacement: &Replacement, volume: &Volume, now: Timestamp) -> Option<String> {
+fn recent_failure(state: &State, replacement: &Replacement, volume: &Volume, now: Timestamp) -> Option<Obstacle> {
     let mut moves = state.moves_of_volume(volume.id).filter(|row| row.started_at >= replacement.started_at);
     let last = moves.next()?;
     let earlier_stops = moves.filter(|row| row.held_at.is_some()).count();
     let pause = backoff::doubled(FIRST_PAUSE, LONGEST_PAUSE, u32::try_from(earlier_stops).unwrap_or(u32::MAX));
     let cause = if let MovePhase::Failed(reason) = &last.phase { &**reason } else { "it was cancelled" };
-    (now.waited_since(last.updated_at) < pause).then(|| format!("the copy from the old box has failed, and will be repeated: {cause}"))
+    (now.waited_since(last.updated_at) < pause).then(|| Obstacle::FailedCopy(cause.to_owned()))
 }
 
 /// The cause of the failure of the move before the running one. It stays the problem until the new box has its images.
-fn failure_before_download(state: &State, replacement: &Replacement, volume: &Volume) -> Option<String> {
+fn failure_before_download(state: &State, replacement: &Replacement, volume: &Volume) -> Option<Obstacle> {
     let mut moves = state.moves_of_volume(volume.id).filter(|row| row.started_at >= replacement.started_at);
     moves.next().filter(|row| row.is_active() && awaits_download(state, row))?;
     let MovePhase::Failed(cause) = &moves.next()?.phase else { return None };
-    Some(format!("the copy from the old box has failed, and is repeated: {cause}"))
+    Some(Obstacle::RepeatedCopy(cause.to_string()))
 }
 
 /// A system job without volumes has no move that would wait for its images. It runs on the old box until it has started on the new one.
@@ -193,14 +188,9 @@ fn wait_for_successors(state: &State, plan: &ReplacementPlan, new: NodeId) -> Op
     let mut starting = state.allocations_on_node(new).filter(|row| !row.is_terminal() && row.client_status == AllocClientStatus::Pending);
     let awaited = starting.find(|row| state.job(&row.job.key).is_some_and(|job| has_no_move(job)) && has_predecessor(row))?;
     if awaited.task_states.values().all(|task| task.restarts == 0) && !awaited.is_retrying() {
-        return Some(Step::Wait);
+        return Some(Step::Wait(Wait::Successor(awaited.id)));
     }
-    let job = &awaited.job.key.id;
-    let id = awaited.id.short();
-    Some(Step::Blocked(format!(
-        "job {job:?} does not start on the new box, which tries again; `pannier alloc status {id}` shows why. To go on without that, \
-         switch the old box off"
-    )))
+    Some(Step::Blocked(Obstacle::FailingSuccessor { job: awaited.job.key.id.clone(), allocation: awaited.id }))
 }
 
 /// Retires the old box first, because a volume can only be deleted when its users are stopped. A retired box keeps the data.

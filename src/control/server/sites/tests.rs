@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use super::plan::{self, Refusal};
 use super::step::{self, Step};
+use super::wait::{Obstacle, Wait, WayOut};
 use super::{requests, rows, write_of};
 use crate::downloads::is_needed;
 use crate::downloads::volumes::for_replacement;
@@ -18,7 +19,7 @@ use pannier_model::volume_backup::{BackupProgress, BackupRun, BackupSubject, Bac
 use pannier_model::volume_move::{MovePhase, VolumeMove};
 use pannier_model::{AllocClientStatus, ConfigValue, JobType, NodeId, NodeStatus, Volume, VolumeId, fixtures};
 use pannier_state::objects::{AnyWrite, Write};
-use pannier_state::site_requests::{Boxes, Consent};
+use pannier_state::requests::sites::{Boxes, Consent};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -200,11 +201,13 @@ fn a_planned_replacement_waits_for_the_old_box_and_retires_it_last() {
     assert!(matches!(shop.replace(Boxes::default(), Consent::default()), Err(Refusal::SeveralOld(_))));
     let boxes = Boxes { old: None, new: Some(NEW) };
     assert_eq!(shop.replace(boxes, Consent::default()), Err(Refusal::NeedsDeletion("data".into())));
+    let all_but_deletion = Consent { deletion: false, empty: true, backups: true };
+    assert_eq!(shop.replace(boxes, all_but_deletion), Err(Refusal::NeedsDeletion("data".into())));
     shop.replace(boxes, Consent { deletion: true, empty: true, backups: true }).unwrap();
     assert!(shop.0.volume(VolumeId(2)).unwrap().is_recoverable());
 
     shop.lose(OLD);
-    assert!(matches!(shop.advance(), Some(Step::Blocked(_))));
+    assert!(matches!(shop.advance(), Some(Step::Blocked(Obstacle::UnreadableVolume(_, WayOut::MayReturn(_))))));
     assert!(!shop.0.is_retired(OLD));
     shop.join(OLD, "shop");
     assert_eq!(shop.advance(), None);
@@ -218,7 +221,7 @@ fn an_offline_box_stays_in_service_until_its_successor_is_there() {
     shop.0.must(Command::ChangeSecurity { change: SecurityChange::SetNodeSite(OLD, Some("shop".into())) });
     shop.lose(OLD);
     shop.replace(Boxes::default(), Consent { empty: true, ..Consent::default() }).unwrap();
-    assert_eq!(shop.advance(), Some(Step::Wait));
+    assert_eq!(shop.advance(), Some(Step::Wait(Wait::NewBox)));
     assert!(!shop.0.is_retired(OLD), "it may be selling without its link, and has no successor yet");
     assert!(shop.0.obstacle_to_assignment(OLD, "shop").unwrap().contains("-cancel"));
     shop.write(requests::cancel(&shop.0, &shop.site(), NOW).unwrap());
@@ -304,7 +307,7 @@ fn the_copy_waits_for_a_lost_box_until_the_operator_accepts_another_source() {
     assert!(row.waits_for_nodes);
     shop.write(writes_of(&shop.0, &row));
     shop.lose(OLD);
-    assert!(matches!(shop.advance(), Some(Step::Blocked(problem)) if problem.contains("The copy goes on")));
+    assert_eq!(shop.advance(), Some(Step::Blocked(Obstacle::OldBoxAway(WayOut::MayReturn("shop".into())))));
     shop.replace(boxes, Consent { empty: true, ..Consent::default() }).unwrap();
     assert_eq!(shop.advance(), None);
     assert_eq!(shop.0.moves_of_volume(DATA).next().unwrap().phase, MovePhase::Cancelled);
@@ -353,7 +356,7 @@ fn a_copy_does_not_await_the_return_of_a_revoked_box() {
     let mut shop = Shop::new();
     shop.start_copy();
     shop.revoke(OLD);
-    assert!(matches!(shop.advance(), Some(Step::Blocked(problem)) if problem.contains("revoked") && !problem.contains("back")));
+    assert_eq!(shop.advance(), Some(Step::Blocked(Obstacle::OldBoxAway(WayOut::Revoked("shop".into())))));
     shop.replace(Boxes::default(), Consent { empty: true, ..Consent::default() }).unwrap();
     assert_eq!(shop.advance(), None);
 }

@@ -3,7 +3,7 @@
 use super::*;
 use pannier_model::batch::BatchLimits;
 use pannier_model::run::RunCounts;
-use pannier_state::batch_requests::{BatchDispatched, CancelBatch, DispatchBatch, RetryBatch};
+use pannier_state::requests::batches::{BatchDispatched, CancelBatch, DispatchBatch, RetryBatch};
 
 async fn with_parent() -> Lone {
     let lone = Lone::start().await;

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use super::*;
 use pannier_model::batch::BatchLimits;
 use pannier_model::run::{RunCounts, RunParameters};
-use pannier_state::batch_requests::{BatchRun, BatchStarted, CancelBatch, RetryBatch, RunSource, StartBatch};
+use pannier_state::requests::batches::{BatchRun, BatchStarted, CancelBatch, RetryBatch, RunSource, StartBatch};
 
 fn template(priority: u8) -> Job {
     Job { priority, ..fixtures::job("template", JobType::Batch, 1) }

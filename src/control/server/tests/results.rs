@@ -14,7 +14,7 @@ use pannier_model::run_archive::RunQuery;
 use pannier_model::run_result::{COPY_BUDGET, NodeResult, ResultPart, ResultParts, WantedResult};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, NodeStatus, TaskRunState, TaskState};
 use pannier_rpc::results::{ResultCall, ResultResponse};
-use pannier_state::batch_requests::{DispatchBatch, RetryBatch};
+use pannier_state::requests::batches::{DispatchBatch, RetryBatch};
 use pannier_state::runs::DeletedRuns;
 
 /// The output of each run is the id of its allocation.

@@ -2,6 +2,7 @@
 
 use super::copies;
 use super::purger::Kept;
+use pannier_model::site::Site;
 use pannier_model::standby::{RECEIVED, Readiness, Standby, StandbyNode, StandbyPolicy};
 use pannier_model::volume::{RECOVERABLE_FOR, VolumeOperation, VolumeStatus};
 use pannier_model::volume_backup::{BackupSubject, Backups, SavedBackup};
@@ -75,6 +76,18 @@ async fn only_a_volume_that_was_deleted_a_day_ago_is_due() {
         pass_a_day(&mut state).await;
         assert_eq!(state.volume(DB).unwrap().operation, is_purged.then_some(VolumeOperation::Purge));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_volume_stays_while_its_box_is_retired() {
+    let deleted = Volume { deleted_at: Some(NOW), ..volume(1, 0) };
+    let mut state = state_with(deleted.clone());
+    report(&mut state, deleted, None, 0);
+    let mut site = Site::new("shop".into(), NOW);
+    site.retire(NodeId(1), NOW);
+    state.must(Write::put(site).into());
+    pass_a_day(&mut state).await;
+    assert_eq!(state.volume(DB).unwrap().operation, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 
 use super::{Add, Privilege, is_computed};
-use pannier_model::{ConfigValue, Task};
+use pannier_model::{ConfigValue, Task, driver_keys};
 
 /// The capabilities that containers have by default.
 const CONTAINER_CAPABILITIES: [&str; 13] = [
@@ -49,9 +49,8 @@ fn container(config: &ConfigValue, has_own_network: bool, add: Add<'_>) {
             add(privilege, &format!("config.{key}"));
         }
     };
-    check(Privilege::Privileged, "privileged", &|value| *value == ConfigValue::Bool(true) || may_be(value, "true"));
-    check(Privilege::Privileged, "devices", &|_| true);
     check(Privilege::Privileged, "security_opt", &|value| value.as_str().is_none_or(is_privileged_option));
+    check(Privilege::Privileged, "devices", &|_| true);
     check(Privilege::HostNetwork, "network_mode", &|value| !has_own_network && may_be(value, "host"));
     // With a volume driver, a source without a slash names a volume. All jobs on the node share these.
     let has_names = is_set(config.get("volume_driver"));
@@ -117,14 +116,12 @@ fn isolation(config: &ConfigValue, harmless: &[&str], add: Add<'_>) {
     if matches!(config, ConfigValue::Map(entries) if entries.keys().any(|key| is_computed(key))) {
         add(Privilege::Privileged, "config");
     }
-    for key in ["ipc_mode", "pid_mode", "uts_mode"] {
-        if config.get(key).is_some_and(|mode| may_be(mode, "host")) {
-            add(Privilege::Privileged, &format!("config.{key}"));
-        }
-    }
     let is_harmless = |name: &str| harmless.contains(&name.to_ascii_lowercase().trim_start_matches("cap_"));
     if !items(config.get("cap_add")).iter().all(|name| name.as_str().is_some_and(is_harmless)) {
         add(Privilege::Privileged, "config.cap_add");
+    }
+    for key in driver_keys::possibly_privileged_keys(config) {
+        add(Privilege::Privileged, &format!("config.{key}"));
     }
 }
 

@@ -9,7 +9,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_model::alert::{AlertFilter, Silence};
 use pannier_state::objects::{AnyWrite, Write};
-use pannier_state::request_id;
+use pannier_state::requests::request_id;
 use pannier_state::{Command, Table};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::alert as api;

@@ -4,7 +4,7 @@ use super::{TABLES, submit};
 use crate::call::{Call, HandlerResult};
 use crate::volumes::find;
 use pannier_auth::Capability;
-use pannier_state::backup_requests::ChangeBackups;
+use pannier_state::requests::backups::ChangeBackups;
 
 pub async fn read(call: Call) -> HandlerResult {
     let view = call.view_of_tables(TABLES).await?;

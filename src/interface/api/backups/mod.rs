@@ -17,8 +17,8 @@ use pannier_model::backup_repository::{PasswordScope, named_repository, without_
 use pannier_model::volume::check_name;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{Job, Text, Volume, VolumeId, local_snapshots, site};
-use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
 use pannier_state::objects::Write;
+use pannier_state::requests::backups::{ChangeBackups, RestoreVolume};
 use pannier_state::volume_retention::PendingRetention;
 use pannier_state::{State, Table};
 use pannier_util::clock::Timestamp;

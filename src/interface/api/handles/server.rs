@@ -28,7 +28,7 @@ use pannier_model::volume::Volume;
 use pannier_model::{AllocId, Job, JobKey, NodeId, Text, VolumeId};
 use pannier_releases::{Deployed, Writes};
 use pannier_scheduler::{DryRun, Explanation, Survey};
-use pannier_state::image_holders::ImageHolders;
+use pannier_state::nodes::image_holders::ImageHolders;
 use pannier_state::requests::{Operation, Request, Responder, ServerError};
 use pannier_state::{State, Store};
 use pannier_util::clock::Timestamp;

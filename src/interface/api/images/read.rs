@@ -9,7 +9,7 @@ use crate::query::Namespace;
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::pushed_image::{self as model, CopyStatus, can_hold_images, parse_pushed_repository, repository_of};
 use pannier_model::{AllocClientStatus, JobKey, NodeId};
-use pannier_state::image_holders::ImageHolders;
+use pannier_state::nodes::image_holders::ImageHolders;
 use pannier_state::{State, Table};
 use pannier_wire::types::images::{ImageCopy, ImageCopyStatus, ImageNamespace, PushedImage};
 

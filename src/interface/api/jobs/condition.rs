@@ -3,7 +3,7 @@
 use pannier_model::Job;
 use pannier_state::State;
 use pannier_state::condition::{self};
-use pannier_state::explanation::Explanation;
+use pannier_state::problems::explanation::Explanation;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::job::{JobCondition, JobProblem};
 use pannier_wire::types::status;

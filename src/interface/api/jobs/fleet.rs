@@ -9,7 +9,7 @@ use crate::sites::health;
 use crate::transfers;
 use pannier_model::{Deployment, DeploymentStatus, Job, JobKey, NodeId};
 use pannier_scheduler::{FleetInstance, InstanceState, Survey};
-use pannier_state::explanation::{namespace_flag, status_command};
+use pannier_state::problems::explanation::{namespace_flag, status_command};
 use pannier_state::{State, Table};
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::quoted;

@@ -14,7 +14,7 @@ use crate::runs::{batches, rules};
 use pannier_config::reading;
 use pannier_model::batch::BatchLimits;
 use pannier_model::{JobKey, Text};
-use pannier_state::batch_requests::DispatchBatch;
+use pannier_state::requests::batches::DispatchBatch;
 use pannier_wire::convert::optional_id;
 use pannier_wire::types::job::{
     DispatchOutcome, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse,

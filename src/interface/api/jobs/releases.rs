@@ -11,7 +11,7 @@ use pannier_model::variable::{Items, Variable};
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
 use pannier_model::{DeploymentStatus, Job, TaskGroup, Text};
 use pannier_state::State;
-use pannier_state::projects::VersionName;
+use pannier_state::jobs::projects::VersionName;
 use pannier_wire::types::diff::{FieldDiff, JobDiff, ObjectDiff, jobspec_name};
 use pannier_wire::types::job::JobRelease;
 use pannier_wire::types::status::DiffType;

@@ -12,7 +12,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::restart::{BatchSize, Phase, Restart, RestartOptions, Wait};
 use pannier_model::{NodeId, Text};
 use pannier_state::Table;
-use pannier_state::restart_requests::{RestartAction, RestartJob};
+use pannier_state::requests::restarts::{RestartAction, RestartJob};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartWait, RestartedInstance};
 use pannier_wire::types::status::{RestartPhase, RestartWaitKind};

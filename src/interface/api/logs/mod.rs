@@ -21,7 +21,7 @@ use pannier_auth::{Capability, Resource, authorize};
 use pannier_logs::{ContextLine, Instance, Key, Line, Page, Query, Run};
 use pannier_model::{JobKey, NodeId};
 use pannier_state::State;
-use pannier_state::batch_requests::DeleteResultCopies;
+use pannier_state::requests::batches::DeleteResultCopies;
 use pannier_util::clock::Timestamp;
 use pannier_util::percent;
 use pannier_wire::log_lines::plain;

@@ -9,10 +9,10 @@ use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::maintenance::{self as model, Departure, Maintenance, MaintenancePermissions};
 use pannier_model::namespace::{self, Namespace};
 use pannier_model::{NodeId, Text, TokenId};
-use pannier_state::maintenance_requests::{
+use pannier_state::requests::DrainNode;
+use pannier_state::requests::maintenance::{
     CheckMaintenance, DrainWithVolumes, Finding, MaintenanceReport, MaintenanceStart, StartMaintenance,
 };
-use pannier_state::requests::DrainNode;
 use pannier_wire::types::maintenance::{
     MaintenanceCancellation, MaintenancePhase, MaintenanceProgress, NodeMaintenance, VolumeDeparture, VolumeToMove,
 };

@@ -1,7 +1,7 @@
 //! Refuses a service with privileges that no node would give it, before a container is stopped for it.
 
 use pannier_model::operator_paths::{CAPABILITIES_ATTRIBUTE, PRIVILEGES_ATTRIBUTE, SECCOMP_PROFILES_ATTRIBUTE};
-use pannier_model::{DriverInfo, Task};
+use pannier_model::{DriverInfo, Task, driver_keys};
 use pannier_releases::{Deployed, Plan};
 use pannier_state::State;
 use pannier_wire::types::project::PlanRefusal;
@@ -36,16 +36,13 @@ fn missing_setting(driver: &DriverInfo, task: &Task) -> Option<String> {
         return None;
     }
     let config = &task.config;
-    let options: Vec<String> = config.texts("security_opt").map(|option| option.replacen(':', "=", 1)).collect();
-    let is_privileged = config.is_true("privileged")
-        || ["pid_mode", "ipc_mode", "uts_mode"].into_iter().any(|key| config.text(key) == "host")
-        || options.iter().any(|option| option == "systempaths=unconfined");
-    if is_privileged && !has("driver.docker.privileged.enabled") {
+    if driver_keys::privileged_key(config).is_some() && !has("driver.docker.privileged.enabled") {
         return Some("`allow_privileged = true`".to_owned());
     }
     // An older node tells nothing about the remaining settings.
     let allowed: Vec<&str> = driver.attributes.get(CAPABILITIES_ATTRIBUTE)?.split(',').collect();
-    if options.iter().any(|option| option.starts_with("seccomp={")) && !has(SECCOMP_PROFILES_ATTRIBUTE) {
+    let mut options = config.texts("security_opt").map(|option| option.replacen(':', "=", 1));
+    if options.any(|option| option.starts_with("seccomp={")) && !has(SECCOMP_PROFILES_ATTRIBUTE) {
         return Some("`allow_seccomp_profiles = true`".to_owned());
     }
     // Only the node knows what `all` and computed names stand for.

@@ -12,7 +12,7 @@ use crate::{ApiError, page};
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::batch::{Batch, BatchLimits};
 use pannier_model::{JobKey, Text};
-use pannier_state::batch_requests::{CancelBatch, DeleteBatch, RetryBatch};
+use pannier_state::requests::batches::{CancelBatch, DeleteBatch, RetryBatch};
 use pannier_state::{State, Table};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::run::{self, BatchRetryRequest, BatchRetryResponse};

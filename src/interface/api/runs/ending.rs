@@ -4,7 +4,7 @@ use super::single;
 use crate::ApiError;
 use crate::call::{Call, HandlerResult, done};
 use pannier_auth::{Capability, Resource, authorize};
-use pannier_state::batch_requests::DeleteRun;
+use pannier_state::requests::batches::DeleteRun;
 
 /// `PUT /v1/run/:id/cancel`. The route also admits whoever may start the run, but such a caller may cancel only its own.
 pub async fn cancel(call: Call) -> HandlerResult {

@@ -15,7 +15,7 @@ use pannier_model::run::{IMAGE_RUN_PREFIX, RunSpec};
 use pannier_model::run_archive::{RunCursor, RunQuery};
 use pannier_model::run_text::Literal;
 use pannier_model::{Job, JobKey, Text};
-use pannier_state::request_id;
+use pannier_state::requests::request_id;
 use pannier_util::clock::Timestamp;
 use pannier_util::percent;
 use pannier_wire::types::run::RunRequest;

@@ -20,7 +20,7 @@ use pannier_model::JobKey;
 use pannier_model::batch::{BatchLimits, MAX_RUNS_PER_REQUEST};
 use pannier_model::run::{IMAGE_RUNS, RunParameters};
 use pannier_state::State;
-use pannier_state::batch_requests::{BatchRun, RunSource, StartBatch};
+use pannier_state::requests::batches::{BatchRun, RunSource, StartBatch};
 use pannier_wire::types::run::{BatchRequest, RunRequest};
 
 /// The runs of a parameterized job each store their values from `Defaults`, and all are in one entry of the log.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::VisibleState;
 use pannier_model::node_revert::NodeRevert;
 use pannier_model::{Job, JobKey, JobRef, NodeId};
-use pannier_state::explanation::command_for;
+use pannier_state::problems::explanation::command_for;
 use pannier_wire::types::site::{SiteHealth, SiteProblem, SiteRelease};
 
 #[derive(Default)]

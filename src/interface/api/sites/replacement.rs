@@ -7,7 +7,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, Volume};
 use pannier_state::State;
-use pannier_state::site_requests::{self as model, Boxes, ChangeSite, Consent, DataSource, SiteAction, SiteChanged};
+use pannier_state::requests::sites::{self as model, Boxes, ChangeSite, Consent, DataSource, SiteAction, SiteChanged};
 use pannier_wire::types::site_replacement::{
     ReplacedVolume, ReplacementBox, ReplacementPlan, ReplacementRequest, ReplacementSource, ReplacementStatus, SiteNodeRequest,
     StayingVolume,

@@ -14,7 +14,7 @@ use pannier_model::{Allocation, Job, JobKey, JobRef, Node, NodeId, NodeStatus};
 use pannier_rpc::restart_turn::{GIVEN_UP_DETAIL, REASON_DETAIL};
 use pannier_scheduler::is_instance;
 use pannier_state::RevertedSetting;
-use pannier_state::explanation::status_command;
+use pannier_state::problems::explanation::status_command;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::{namespace_flag, quoted};
 use pannier_wire::types::fleet::Transfer;

@@ -10,7 +10,7 @@ use pannier_auth::{Capability, Principal, Resource};
 use pannier_model::restart::{Cause, Restart};
 use pannier_model::scaling::ScalingEvents;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, NodeId, Text};
-use pannier_state::projects::VersionName;
+use pannier_state::jobs::projects::VersionName;
 use pannier_state::{FoundInstance, KeyRange, Submission};
 use pannier_wire::types::restart::JobRestart;
 

@@ -5,7 +5,7 @@ use pannier_auth::{Capability, Resource};
 use pannier_model::job_report::ProblemKind;
 use pannier_model::source::{Source, SourceJob};
 use pannier_model::{JobKey, Text};
-use pannier_state::projects::VersionName;
+use pannier_state::jobs::projects::VersionName;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::source as api;
 

@@ -11,7 +11,8 @@ use pannier_auth::Resource;
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
 use pannier_model::{NodeId, VolumeId};
 use pannier_state::objects::Write;
-use pannier_state::{Command, State, Table, request_id};
+use pannier_state::requests::request_id;
+use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::volume::{HostVolume, HostVolumeMessage};
 

@@ -116,7 +116,7 @@ impl ApplyArgs {
         }
         let (mut options, projects) = (self.options(&session.client)?, crate::compose::deployed::all_jobs(&session.client).await);
         for job in projects.iter().flatten() {
-            options.note_job(&crate::compose::deployed::model(job.json())?);
+            options.note_job(&crate::compose::deployed::stored_model(job.json())?);
         }
         // If the agent cannot be asked, the errors of the files come first.
         for row in session.client.list_variables("nomad/jobs/".into()).await.map(|list| list.value).unwrap_or_default() {

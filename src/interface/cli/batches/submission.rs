@@ -67,7 +67,6 @@ fn first_entries(line_use: &LineUse, lines: &[Line<'_>]) -> anyhow::Result<Vec<R
 
 fn explain(error: ClientError, sent: &[Line<'_>]) -> anyhow::Error {
     match error {
-        ClientError::Status { code: 405, .. } => anyhow!("the agent cannot start batches: upgrade it to pannier 0.18 or later"),
         ClientError::Status { code, message } => {
             ClientError::Status { code, message: with_line_number(&message, sent).unwrap_or(message) }.into()
         }

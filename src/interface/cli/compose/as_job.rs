@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 
-use super::deployed::{self, DeployedProject};
+use super::deployed::{self, DeployedProject, StoredJob};
 use super::release::Release;
 use super::{ProjectFlags, flags, prepare, target};
 use crate::jobs::jobspec_input::JobspecArgs;
@@ -10,7 +10,6 @@ use crate::output::note;
 use pannier_client::Client;
 use pannier_compose::{Options, Project, Target};
 use pannier_wire::types::job::{JobRegisterRequest, JobRegisterResponse};
-use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::project::{ConvertedProject, ReleaseRequest};
 
 /// The text of the job, and its project. `source` is the content of the file.
@@ -57,10 +56,10 @@ pub async fn release(
     if let Some(current) = before.job(&project.name).filter(|_| request.preserve_counts || request.preserve_resources) {
         preserve(&mut request, current)?;
     }
-    let is_left = |job: &&JobDocument| {
+    let is_left = |job: &&StoredJob| {
         job.id != project.name && !job.stop && job.task_groups.iter().any(|group| project.service(&group.name).is_none())
     };
-    let left: Vec<&JobDocument> = before.jobs.iter().filter(is_left).collect();
+    let left: Vec<&StoredJob> = before.jobs.iter().filter(is_left).collect();
     let inactive = left.iter().flat_map(|job| &job.task_groups).map(|group| group.name.clone()).collect();
     let eval_priority = request.eval_priority;
     let converted = ConvertedProject { inactive, remove_orphans: true, keep_stopped: true, ..prepare::converted(project, vec![request]) };
@@ -87,8 +86,8 @@ pub async fn release(
 }
 
 /// Applies `-preserve-counts` and `-preserve-resources`.
-fn preserve(request: &mut JobRegisterRequest, current: &JobDocument) -> anyhow::Result<()> {
-    let running = deployed::model(current.json())?;
+fn preserve(request: &mut JobRegisterRequest, current: &StoredJob) -> anyhow::Result<()> {
+    let running = &current.model;
     let mut job = deployed::model(&request.job)?;
     job.node_pool = request.job["NodePool"].as_str().unwrap_or_default().into();
     for group in job.groups.iter_mut() {

@@ -8,7 +8,7 @@ use futures_util::future::{FutureExt as _, try_join_all};
 
 use super::containers::{self, POLL_INTERVAL};
 use super::control::{Selected, Selection};
-use super::deployed::{self, DeployedProject, container_name, number};
+use super::deployed::{self, DeployedProject, StoredJob, container_name, number};
 use super::down;
 use super::log_follower::{Backlog, LogFollower};
 use super::logs::Layout;
@@ -24,7 +24,6 @@ use pannier_client::Client;
 use pannier_compose::Project;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
-use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::status::DesiredStatus;
 
 /// The number of lines that `up` shows of a container that it has not started.
@@ -266,9 +265,8 @@ pub async fn have_finished(client: &Client, project: &DeployedProject, container
     }
     let is_replaced = |row: &&AllocationListStub| row.desired_status != DesiredStatus::Run && !project.is_step(&row.task_group);
     for row in containers.iter().filter(is_replaced) {
-        let has_service =
-            |job: &JobDocument| !job.stop && deployed::group(job.json(), &row.task_group).is_some_and(|group| group["Count"] != 0);
-        if deployed::job(client, &row.job_id).await.ok().is_none_or(|job| job.as_ref().is_some_and(has_service)) {
+        let has_service = |job: &StoredJob| !job.stop && job.model.group(&row.task_group).is_some_and(|group| group.count > 0);
+        if deployed::stored_job(client, &row.job_id).await.ok().is_none_or(|job| job.as_ref().is_some_and(has_service)) {
             return false;
         }
     }

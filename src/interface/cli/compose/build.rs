@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 
-use super::deployed::{DeployedProject, name_of};
+use super::deployed::DeployedProject;
 use super::image_nodes::{ImageNodes, Pulled, is_denied, pushed_images, pushed_names};
 use super::pull::{IS_PUSHED, Pull, defaults_of, has_registry, with_steps};
 use super::{ProjectFlags, flags, temporary_job};
@@ -260,8 +260,7 @@ fn keeps_image(
     service: &Service,
     policy: PullPolicy,
 ) -> bool {
-    let group = deployed.groups().find(|group| name_of(group) == service.name);
-    let Some(running) = group.and_then(|group| group["Tasks"][0]["Config"]["image"].as_str()) else { return false };
+    let Some(running) = deployed.group(&service.name).and_then(|group| group.tasks.first()?.image()) else { return false };
     match images.iter().find(|image| image.names.contains(&short_name(&service.image))) {
         Some(named) => pinned_id(running) == Some(named.id.as_str()),
         None => running == service.image && !matches!(policy, PullPolicy::Always | PullPolicy::Every(_)),

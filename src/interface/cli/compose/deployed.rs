@@ -1,25 +1,56 @@
 //! A project as the cluster has it: its jobs and their allocations.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use serde_json::Value;
 
 use super::target::unless_denied;
 use crate::jobs::jobspec_input::report;
 use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
-use pannier_model::Job;
 use pannier_model::container::ONE_OFF_KEY;
+use pannier_model::group::VolumeRequest;
+use pannier_model::workflow::Dependency;
+use pannier_model::{Job, TaskGroup};
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job::JobSubmission;
 use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::status::{ClientStatus, DesiredStatus, JobType};
 
+/// A job as the servers have sent it, with its model.
+pub struct StoredJob {
+    document: JobDocument,
+    pub model: Job,
+}
+
+impl StoredJob {
+    pub fn read(document: JobDocument) -> anyhow::Result<Self> {
+        Ok(Self { model: stored_model(document.json())?, document })
+    }
+
+    pub fn meta(&self, key: &str) -> Option<&str> {
+        self.model.meta.get(key).map(|value| &**value)
+    }
+
+    pub fn has_stages(&self) -> bool {
+        self.model.staging.as_ref().is_some_and(|staging| !staging.stages.is_empty())
+    }
+}
+
+impl Deref for StoredJob {
+    type Target = JobDocument;
+
+    fn deref(&self) -> &JobDocument {
+        &self.document
+    }
+}
+
 pub struct DeployedProject {
     pub name: String,
     /// Stopped ones included.
-    pub jobs: Vec<JobDocument>,
+    pub jobs: Vec<StoredJob>,
 }
 
 impl DeployedProject {
@@ -30,17 +61,19 @@ impl DeployedProject {
     pub async fn find(client: &Client, name: &str) -> anyhow::Result<Self> {
         let mut jobs = Vec::new();
         for id in Project::job_ids(name) {
-            match job(client, &id).await {
-                Ok(Some(job)) if job.json()["Meta"][Project::META_KEY] == name => jobs.push(job),
-                Ok(Some(_)) if id == name => return Err(foreign(&id)),
-                Ok(_) => {}
+            let found = match job(client, &id).await {
                 // Few projects have the job for global services, so a token may be for the main one alone.
-                Err(error) if id != name && error.is_denied() => {}
-                Err(error) => return Err(error.into()),
+                Err(error) if id != name && error.is_denied() => None,
+                other => other?.map(StoredJob::read).transpose()?,
+            };
+            match found {
+                Some(job) if job.meta(Project::META_KEY) == Some(name) => jobs.push(job),
+                Some(_) if id == name => return Err(foreign(&id)),
+                _ => {}
             }
         }
         for listed in unless_denied(client.list_jobs(Job::one_off_prefix(name).as_str()).await)?.iter().filter(|listed| listed.periodic) {
-            jobs.extend(job(client, &listed.id).await?.filter(|job| job.json()["Meta"][ONE_OFF_KEY] == name));
+            jobs.extend(stored_job(client, &listed.id).await?.filter(|job| job.meta(ONE_OFF_KEY) == Some(name)));
         }
         Ok(Self { name: name.to_owned(), jobs })
     }
@@ -58,42 +91,36 @@ impl DeployedProject {
         Ok(project)
     }
 
-    pub fn job(&self, id: &str) -> Option<&JobDocument> {
+    pub fn job(&self, id: &str) -> Option<&StoredJob> {
         self.jobs.iter().find(|job| job.id == id)
     }
 
-    /// The [`model`] of each job. A large project takes milliseconds.
-    pub fn models(&self) -> anyhow::Result<Vec<Job>> {
-        self.jobs.iter().map(|job| model(job.json())).collect()
-    }
-
-    /// Like [`Self::models`], on another thread, so that the command can make requests meanwhile.
-    pub async fn models_in_background(&self) -> anyhow::Result<Vec<Job>> {
-        if self.jobs.is_empty() {
-            return Ok(Vec::new());
-        }
-        // The copy shares the documents.
-        let project = Self { name: self.name.clone(), jobs: self.jobs.clone() };
-        tokio::task::spawn_blocking(move || project.models()).await?
+    pub fn models(&self) -> Vec<Job> {
+        self.jobs.iter().map(|job| job.model.clone()).collect()
     }
 
     /// Whether its file has `sites`. Only that gives a project stages.
     pub fn is_at_sites(&self) -> bool {
-        self.jobs.iter().any(|job| !job.stop && has_stages(job))
+        self.jobs.iter().any(|job| !job.stop && job.has_stages())
     }
 
     /// The groups of the jobs that are not stopped.
-    pub fn groups(&self) -> impl Iterator<Item = &Value> {
-        self.jobs.iter().filter(|job| !job.stop).flat_map(|job| items(job.json(), "TaskGroups"))
+    pub fn groups(&self) -> impl Iterator<Item = &TaskGroup> {
+        self.jobs.iter().filter(|job| !job.stop).flat_map(|job| &job.model.groups)
+    }
+
+    /// The group of a service, unless its job is stopped.
+    pub fn group(&self, service: &str) -> Option<&TaskGroup> {
+        self.groups().find(|group| *group.name == *service)
     }
 
     pub fn services(&self) -> Vec<String> {
-        self.groups().map(|group| name_of(group).to_owned()).collect()
+        self.groups().map(|group| group.name.to_string()).collect()
     }
 
     /// The `depends_on` blocks of a service.
-    pub fn dependencies(&self, service: &str) -> &[Value] {
-        self.groups().find(|group| name_of(group) == service).map_or(&[], |group| items(group, "DependsOn"))
+    pub fn dependencies(&self, service: &str) -> &[Dependency] {
+        self.group(service).map_or(&[], |group| &group.depends_on)
     }
 
     /// The services in rounds. Each comes after those that it depends on.
@@ -101,7 +128,7 @@ impl DeployedProject {
         let (mut rounds, mut waiting) = (Vec::new(), self.services());
         while !waiting.is_empty() {
             let waits =
-                |service: &String| self.dependencies(service).iter().any(|block| waiting.iter().any(|other| other == name_of(block)));
+                |service: &String| self.dependencies(service).iter().any(|block| waiting.iter().any(|other| **other == *block.group));
             let (later, now): (Vec<_>, Vec<_>) = waiting.iter().cloned().partition(waits);
             // The servers refuse a cycle, so `now` has a service.
             waiting = if now.is_empty() { Vec::new() } else { later };
@@ -115,7 +142,7 @@ impl DeployedProject {
         let mut all: BTreeSet<String> = services.iter().cloned().collect();
         for service in self.start_order().concat().iter().rev() {
             if all.contains(service) {
-                all.extend(self.dependencies(service).iter().map(|block| name_of(block).to_owned()));
+                all.extend(self.dependencies(service).iter().map(|block| block.group.to_string()));
             }
         }
         all
@@ -123,13 +150,12 @@ impl DeployedProject {
 
     /// Whether the service runs once for each version.
     pub fn is_step(&self, service: &str) -> bool {
-        self.groups().any(|group| name_of(group) == service && group["RunOnce"] == true)
+        self.group(service).is_some_and(|group| group.run_once)
     }
 
     /// The `volume` blocks of all services.
-    pub fn volume_requests(&self) -> impl Iterator<Item = &Value> {
-        let groups = self.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));
-        groups.filter_map(|group| group["Volumes"].as_object()).flat_map(serde_json::Map::values)
+    pub fn volume_requests(&self) -> impl Iterator<Item = &VolumeRequest> {
+        self.jobs.iter().flat_map(|job| &job.model.groups).flat_map(|group| group.volumes.values())
     }
 
     /// The containers of `services`, or of all services if none is named: see [`containers`].
@@ -157,7 +183,7 @@ impl DeployedProject {
         Ok(all)
     }
 
-    pub fn scheduled_job(&self, service: &str) -> Option<&JobDocument> {
+    pub fn scheduled_job(&self, service: &str) -> Option<&StoredJob> {
         self.job(&Project::scheduled_job_id(&self.name, service))
     }
 
@@ -183,19 +209,23 @@ pub async fn all_jobs(client: &Client) -> Result<Vec<JobDocument>, ClientError> 
     Ok(jobs)
 }
 
-/// A job in the form that the servers compare.
+/// The jobs of other projects that are not stopped, as far as the token may see them.
+pub async fn jobs_of_others(client: &Client, project: &str) -> anyhow::Result<Vec<StoredJob>> {
+    let documents = unless_denied(all_jobs(client).await)?.into_iter().filter(|job| !job.stop);
+    let mut jobs: Vec<StoredJob> = documents.map(StoredJob::read).collect::<anyhow::Result<_>>()?;
+    jobs.retain(|job| job.meta(Project::META_KEY) != Some(project));
+    Ok(jobs)
+}
+
+/// The model of a job that the servers have sent.
+pub fn stored_model(job: &Value) -> anyhow::Result<Job> {
+    pannier_jobspec::json::stored_job(job).context("the agent has sent a job that this program cannot read; use the agent's version")
+}
+
+/// The model of a job that is about to be sent.
 pub fn model(job: &Value) -> anyhow::Result<Job> {
     let parsed = pannier_jobspec::json::job_from_value(job.clone());
     Ok(parsed.map_err(|problems| report("the project's job", &problems))?.job)
-}
-
-pub fn group<'a>(job: &'a Value, name: &str) -> Option<&'a Value> {
-    items(job, "TaskGroups").iter().find(|group| name_of(group) == name)
-}
-
-/// Of a group, or of the group in a `depends_on` block.
-pub fn name_of(object: &Value) -> &str {
-    object["Name"].as_str().unwrap_or_default()
 }
 
 pub fn foreign(id: &str) -> anyhow::Error {
@@ -207,6 +237,10 @@ pub async fn job(client: &Client, id: &str) -> Result<Option<JobDocument>, Clien
         Err(error) if error.is_not_found() => Ok(None),
         other => other.map(Some),
     }
+}
+
+pub async fn stored_job(client: &Client, id: &str) -> anyhow::Result<Option<StoredJob>> {
+    job(client, id).await?.map(StoredJob::read).transpose()
 }
 
 /// The text from which this version of the job was made, if the servers have it and the token may read it.
@@ -235,10 +269,6 @@ pub fn is_running(row: &AllocationListStub) -> bool {
     row.client_status == ClientStatus::Running && row.desired_status == DesiredStatus::Run && !super::service_state::is_stopped(row)
 }
 
-pub fn has_stages(job: &JobDocument) -> bool {
-    !items(&job.json()["Update"], "Stages").is_empty()
-}
-
 /// Compose numbers the containers of a service from 1.
 pub fn number(row: &AllocationListStub) -> u32 {
     let index = row.name.rsplit_once('[').and_then(|(_, index)| index.trim_end_matches(']').parse::<u32>().ok());
@@ -248,9 +278,4 @@ pub fn number(row: &AllocationListStub) -> u32 {
 /// Such as `web-1`.
 pub fn container_name(row: &AllocationListStub) -> String {
     format!("{}-{}", row.task_group, number(row))
-}
-
-/// The elements of a list in a job's JSON.
-pub fn items<'a>(object: &'a Value, field: &str) -> &'a [Value] {
-    object[field].as_array().map_or(&[], Vec::as_slice)
 }

@@ -27,8 +27,8 @@ const ITEM_PREFIX: &str = "compose_run_";
 /// The job, and the variable with its secrets.
 pub async fn job(client: &Client, project: &DeployedProject, one_off: &OneOff) -> anyhow::Result<(Job, Vec<Variable>)> {
     let missing = || format!("the service {:?} is not deployed; `-f FILE` names the file that has it", one_off.service);
-    let document = project.jobs.iter().find(|job| !job.stop && deployed::group(job.json(), &one_off.service).is_some());
-    let source = deployed::model(document.with_context(missing)?.json())?;
+    let mut running = project.jobs.iter().filter(|job| !job.stop).map(|job| &job.model);
+    let source = running.find(|job| job.group(&one_off.service).is_some()).with_context(missing)?.clone();
     let service = source.group(&one_off.service).with_context(missing)?;
     let bare = flags::read(&Options {
         working_directory: "/".into(),

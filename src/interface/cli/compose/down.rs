@@ -2,9 +2,8 @@
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
-use serde_json::Value;
 
-use super::deployed::{DeployedProject, items, name_of};
+use super::deployed::{DeployedProject, StoredJob};
 use super::image_volumes::ImageVolumes;
 use super::target::unless_denied;
 use super::{ProjectFlags, containers, docker_name, flags, network_users, remove, temporary_job, variables};
@@ -15,11 +14,11 @@ use crate::progress::short;
 use crate::stdin;
 use pannier_client::{Client, ClientError, StopOptions, VolumeQuery};
 use pannier_compose::Project;
-use pannier_model::Job;
 use pannier_model::container::ONE_OFF_KEY;
+use pannier_model::group::VolumeRequest;
 use pannier_model::pushed_image::short_name;
 use pannier_model::volume::Generation;
-use pannier_wire::types::job_fields::JobDocument;
+use pannier_model::{Job, TaskGroup};
 use pannier_wire::types::volume::HostVolume;
 
 /// Stop the services of the files and profiles, or with only -p those of the whole project; volumes and variables are kept
@@ -137,8 +136,8 @@ impl DownArgs {
             return volumes.delete(&client).await.map(|()| Exit::Ok);
         }
         // A project that is down may have the services of other files. They need their variables, and the record of their migrations.
-        let mut groups = project.jobs.iter().filter(|job| job.periodic.is_none()).flat_map(|job| items(job.json(), "TaskGroups"));
-        let has_others = chosen.is_empty() && groups.any(|group| group["RunOnce"] != true && !self.is_chosen(name_of(group), file));
+        let mut groups = project.jobs.iter().filter(|job| job.periodic.is_none()).flat_map(|job| &job.model.groups);
+        let has_others = chosen.is_empty() && groups.any(|group| !group.run_once && !self.is_chosen(&group.name, file));
         let purges = self.volumes && !has_others;
         let has_schedules = project.job(&name).is_some() && project.jobs.iter().any(|job| job.periodic.is_some());
         let keeps_schedules = has_schedules && !purges && client.project(&name).await?.latest_release.is_some();
@@ -228,7 +227,7 @@ impl DownArgs {
 
     async fn confirm_deletion(&self, project: &DeployedProject, volumes: &[HostVolume]) -> anyhow::Result<()> {
         // Docker does not ask, but it deletes the data of only one machine.
-        let has_sites = project.jobs.iter().any(super::deployed::has_stages);
+        let has_sites = project.jobs.iter().any(StoredJob::has_stages);
         if volumes.is_empty() || self.yes || (docker_name::is_active() && !has_sites) {
             return Ok(());
         }
@@ -258,7 +257,7 @@ impl ChosenVolumes {
 async fn purge(client: &Client, project: &DeployedProject, file: Option<&Project>) -> anyhow::Result<()> {
     let mut paths: Vec<String> = file.iter().flat_map(|file| &file.variables).map(|variable| variable.path.clone()).collect();
     for job in &project.jobs {
-        paths.extend(variables::paths(job.json()));
+        paths.extend(variables::paths(&job.model));
         paths.extend(variables::paths_of_versions(client, &job.id).await?);
     }
     paths.sort();
@@ -294,10 +293,10 @@ fn print(text: &str) -> anyhow::Result<()> {
 }
 
 /// The jobs of `compose run`, and the schedules.
-async fn one_offs(client: &Client, project: &str) -> anyhow::Result<Vec<JobDocument>> {
+async fn one_offs(client: &Client, project: &str) -> anyhow::Result<Vec<StoredJob>> {
     let mut jobs = Vec::new();
     for listed in unless_denied(client.list_jobs(Job::one_off_prefix(project).as_str()).await)? {
-        jobs.extend(super::deployed::job(client, &listed.id).await?.filter(|job| job.json()["Meta"][ONE_OFF_KEY] == project));
+        jobs.extend(super::deployed::stored_job(client, &listed.id).await?.filter(|job| job.meta(ONE_OFF_KEY) == Some(project)));
     }
     Ok(jobs)
 }
@@ -356,16 +355,14 @@ pub fn declared_name(volume: &HostVolume) -> &str {
 }
 
 /// Like [`declared_name`], for the request of a job.
-fn requested_name(request: &Value) -> Option<&str> {
-    request["Source"].as_str().map(|source| Generation::of(source).first)
+fn requested_name(request: &VolumeRequest) -> &str {
+    Generation::of(&request.source).first
 }
 
 /// The services that mount a volume.
 pub fn users_of(project: &DeployedProject, volume: &str) -> Vec<String> {
-    let uses = |group: &&Value| {
-        group["Volumes"].as_object().is_some_and(|requests| requests.values().any(|request| requested_name(request) == Some(volume)))
-    };
-    project.groups().filter(uses).map(|group| name_of(group).to_owned()).collect()
+    let uses = |group: &&TaskGroup| group.volumes.values().any(|request| requested_name(request) == volume);
+    project.groups().filter(uses).map(|group| group.name.to_string()).collect()
 }
 
 /// Stops each service before those that it depends on, and then the jobs.
@@ -393,7 +390,7 @@ fn is_bind(project: &str, from_file: Option<&Project>, name: &str) -> bool {
 
 /// The volumes that the project creates. The file knows them even after its stopped job was collected.
 pub async fn own_volumes(client: &Client, project: &DeployedProject, from_file: Option<&Project>) -> Result<Vec<HostVolume>, ClientError> {
-    let mut names: Vec<&str> = project.volume_requests().filter(|request| request["Create"] == true).filter_map(requested_name).collect();
+    let mut names: Vec<&str> = project.volume_requests().filter(|request| request.create).map(requested_name).collect();
     for volume in from_file.iter().flat_map(|file| &file.volumes) {
         names.retain(|name| *name != volume.name);
         names.extend((!volume.is_external).then_some(volume.name.as_str()));

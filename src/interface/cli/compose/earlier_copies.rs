@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use anyhow::bail;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 
-use super::deployed::{self, is_running, items, number};
+use super::deployed::{self, is_running, number};
 use super::target::unless_denied;
 use pannier_client::Client;
 use pannier_compose::Project;
+use pannier_model::task::Template;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::status::ClientStatus;
@@ -22,9 +22,10 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
     if row.client_status != ClientStatus::Running {
         return Ok(());
     }
-    let (job, service) = (client.allocation(&row.id).await?.job.unwrap_or_default(), &row.task_group);
-    let Some(stored) = deployed::group(&job, service).map(|group| &group["Tasks"][0]) else { return Ok(()) };
-    for bind in items(&stored["Config"], "volumes").iter().filter_map(Value::as_str).filter(|bind| bind.starts_with("local/binds/")) {
+    let service = &row.task_group;
+    let job = client.allocation(&row.id).await?.job.as_ref().map(deployed::stored_model).transpose()?;
+    let Some(stored) = job.as_ref().and_then(|job| job.group(service)?.tasks.first()) else { return Ok(()) };
+    for bind in stored.config.texts("volumes").filter(|bind| bind.starts_with("local/binds/")) {
         let [copy, target] = bind.split(':').collect::<Vec<_>>()[..] else { continue };
         // The service may have another name now.
         let mounts = project.storage.iter().filter(|storage| storage.target == target);
@@ -39,7 +40,7 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
                 open.extend(listed.into_iter().map(|entry| (format!("{path}/{}", entry.name), local.join(&entry.name), entry)));
                 continue;
             }
-            let sent = items(stored, "Templates").iter().find(|template| template["DestPath"] == path.as_str());
+            let sent = stored.templates.iter().find(|template| *template.destination == *path);
             let written = Timestamp::from_rfc3339(&entry.mod_time).unwrap_or_default();
             // A log may have grown since it was saved.
             let is_current = |file: Metadata| file.len() as i64 == entry.size && file.ctime() >= written.0 / 1_000_000_000;
@@ -60,8 +61,8 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
 }
 
 /// Whether the file at `path` has the content that the `template` wrote.
-async fn is_as_sent(client: &Client, row: &AllocationListStub, path: &str, size: i64, template: Option<&Value>) -> anyhow::Result<bool> {
-    let data = template.and_then(|template| template["EmbeddedTmpl"].as_str());
+async fn is_as_sent(client: &Client, row: &AllocationListStub, path: &str, size: i64, template: Option<&Template>) -> anyhow::Result<bool> {
+    let data = template.map(|template| &*template.data);
     let Some(data) = data.filter(|data| size <= data.len() as i64) else { return Ok(false) };
     let (mut stream, mut content) = (client.cat_file(&row.id, &format!("{}/{path}", row.task_group)).await?, Vec::new());
     while let Some(bytes) = stream.next().await? {

@@ -115,7 +115,7 @@ impl Stored {
         let (name, session) = (location.project.bare_name()?, location.connection.open()?);
         let (project, path) = (DeployedProject::find(&session.client, &name).await?, ProjectVariables::path(&name));
         let ((items, modify_index), mut of_services) = (read(&session.client, &path).await?, Vec::new());
-        for path in project.jobs.iter().filter(|job| !job.stop).flat_map(|job| variables::paths(job.json())) {
+        for path in project.jobs.iter().filter(|job| !job.stop).flat_map(|job| variables::paths(&job.model)) {
             of_services.push(Variable { items: read(&session.client, &path).await?.0, path });
         }
         Ok(Self { session, project, path, items, modify_index, of_services })

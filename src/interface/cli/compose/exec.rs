@@ -13,7 +13,7 @@ use crate::exit::Outcome;
 use crate::local_view::Scope;
 use crate::sites::choice::Place;
 use pannier_client::Client;
-use pannier_model::project::{DEFAULTS_KEY, Defaults};
+use pannier_model::project::Defaults;
 use pannier_util::builtin::{Adjusted, DETACHED};
 use pannier_wire::types::allocation::AllocationListStub;
 
@@ -111,8 +111,7 @@ impl ExecArgs {
         let is_interactive = !self.detach && self.streams.is_interactive();
         let env = self.env.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
         let mut adjusted = Adjusted { user: self.user, work_dir: self.workdir, env, command: self.command };
-        let has_docker_defaults =
-            project.job(&rows[0].job_id).is_some_and(|job| job.json()["Meta"][DEFAULTS_KEY] == Defaults::Docker.name());
+        let has_docker_defaults = project.job(&rows[0].job_id).is_some_and(|job| Defaults::of_job(&job.model).is_docker());
         if has_docker_defaults && !self.detach {
             // The node removes this variable, and lets the command's background processes go on.
             adjusted.env.insert(DETACHED.to_owned(), String::new());

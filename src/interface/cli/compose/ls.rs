@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 
-use super::deployed::{self, DeployedProject};
+use super::deployed::{self, DeployedProject, StoredJob};
 use super::service_state::{State, has_ended, is_paused, is_unreachable};
 use super::target::unless_denied;
 use super::{ProjectFlags, history, ps};
@@ -52,7 +52,8 @@ impl LsArgs {
         let session = self.connection.open()?;
         let mut projects: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for job in deployed::all_jobs(&session.client).await?.into_iter().filter(|job| !job.stop) {
-            projects.entry(job.json()["Meta"][Project::META_KEY].as_str().unwrap_or_default().to_owned()).or_default().push(job);
+            let job = StoredJob::read(job)?;
+            projects.entry(job.meta(Project::META_KEY).unwrap_or_default().to_owned()).or_default().push(job);
         }
         let (mut listed, mut table) = (Vec::new(), Table::new(["Name", "Status", "Config files"]));
         for (name, jobs) in projects.into_iter().filter(|(name, _)| self.filter.as_ref().is_none_or(|text| name.contains(text))) {

@@ -1,6 +1,6 @@
 //! The names under which containers are listed.
 
-use super::deployed::{DeployedProject, name_of};
+use super::deployed::DeployedProject;
 use pannier_model::project::CONTAINER_NAME_KEY;
 
 /// The service's `container_name`, or a name such as `shop-web-1`.
@@ -28,7 +28,6 @@ fn chosen_name(project: &DeployedProject, service: &str, number: u32) -> Option<
     if number != 1 {
         return None;
     }
-    let mut groups = project.jobs.iter().flat_map(|job| super::deployed::items(job.json(), "TaskGroups"));
-    let group = groups.find(|group| name_of(group) == service)?;
-    group["Meta"][CONTAINER_NAME_KEY].as_str().map(str::to_owned)
+    let group = project.jobs.iter().find_map(|job| job.model.group(service))?;
+    group.meta.get(CONTAINER_NAME_KEY).map(ToString::to_string)
 }

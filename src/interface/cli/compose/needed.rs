@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::deployed::{DeployedProject, name_of};
+use super::deployed::DeployedProject;
 use super::interrupts::Interrupts;
 use super::prepare::{self, Request};
 use super::release::{self, Goal, Need};
@@ -11,6 +11,7 @@ use super::target;
 use crate::connection::Session;
 use crate::output::note;
 use pannier_compose::{Options, Project};
+use pannier_model::workflow::Condition;
 use pannier_wire::types::project::ReleaseRequest;
 
 const ONLY_UP: &str = "Only `pannier compose up` changes what is deployed.";
@@ -92,8 +93,8 @@ impl<'a> NeededServices<'a> {
 /// What the `named` services need of others, as they are deployed.
 pub fn deployed_dependencies(project: &DeployedProject, named: &[String]) -> Goal {
     let mut goal = Goal::of(project.with_dependencies(named), Need::Started);
-    let awaited = named.iter().flat_map(|name| project.dependencies(name)).filter(|block| block["Condition"] != "started");
-    goal.services.extend(awaited.map(|block| (name_of(block).to_owned(), Need::Healthy)));
+    let awaited = named.iter().flat_map(|name| project.dependencies(name)).filter(|block| block.condition != Some(Condition::Started));
+    goal.services.extend(awaited.map(|block| (block.group.to_string(), Need::Healthy)));
     let known = project.services();
     goal.services.retain(|name, _| known.contains(name) && !named.contains(name));
     goal

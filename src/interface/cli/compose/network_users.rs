@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use serde_json::Value;
 
-use super::deployed::{self, DeployedProject, items, name_of};
+use super::deployed::{self, DeployedProject};
 use super::target::unless_denied;
 use crate::output::note;
 use crate::style::printable;
-use pannier_client::{Client, ClientError};
+use pannier_client::Client;
 use pannier_compose::Project;
-use pannier_model::Job;
+use pannier_model::{Job, TaskGroup};
 use pannier_wire::types::status::JobStatus;
 
 /// The number of jobs that are read at once.
@@ -23,10 +22,10 @@ pub async fn find(
     project: &DeployedProject,
     from_file: Option<&Project>,
     services: &[String],
-) -> Result<BTreeSet<(String, String)>, ClientError> {
+) -> anyhow::Result<BTreeSet<(String, String)>> {
     // Only the file says which networks are external. Without it, the name decides.
     let prefix = format!("{}_", project.name);
-    let groups = project.groups().filter(|group| services.iter().any(|name| name == name_of(group)));
+    let groups = services.iter().filter_map(|name| project.group(name));
     let mut own: BTreeSet<String> = groups.flat_map(networks_of).collect();
     own.retain(|name| from_file.map_or_else(|| name.starts_with(&prefix), |file| !file.external_networks.contains(name)));
     let mut users = BTreeSet::new();
@@ -43,7 +42,8 @@ pub async fn find(
         }
         for response in join_all(requests).await {
             let Some(job) = unless_denied(response)? else { continue };
-            let joined = items(job.json(), "TaskGroups").iter().flat_map(networks_of).filter(|name| own.contains(name));
+            let model = deployed::stored_model(job.json())?;
+            let joined = model.groups.iter().flat_map(networks_of).filter(|name| own.contains(name));
             users.extend(joined.map(|name| (job.id.clone(), name)));
         }
     }
@@ -51,13 +51,12 @@ pub async fn find(
 }
 
 /// A network exists while it has members, so a wrong name would give the project a network of its own.
-pub async fn warn_of_unused(client: &Client, project: &Project) -> Result<(), ClientError> {
+pub async fn warn_of_unused(client: &Client, project: &Project) -> anyhow::Result<()> {
     if project.external_networks.is_empty() {
         return Ok(());
     }
-    let jobs = unless_denied(deployed::all_jobs(client).await)?;
-    let others = jobs.iter().filter(|job| !job.stop && job.json()["Meta"][Project::META_KEY] != project.name.as_str());
-    let used: BTreeSet<String> = others.flat_map(|job| items(job.json(), "TaskGroups")).flat_map(networks_of).collect();
+    let others = deployed::jobs_of_others(client, &project.name).await?;
+    let used: BTreeSet<String> = others.iter().flat_map(|job| &job.model.groups).flat_map(networks_of).collect();
     for name in project.external_networks.iter().filter(|name| !used.contains(*name)) {
         note(&printable(&format!(
             "warning: no other project is in the external network {name:?}. Unlike in Docker, it need not exist first: check its name."
@@ -66,13 +65,6 @@ pub async fn warn_of_unused(client: &Client, project: &Project) -> Result<(), Cl
     Ok(())
 }
 
-fn networks_of(group: &Value) -> Vec<String> {
-    let mut names = Vec::new();
-    for task in items(group, "Tasks") {
-        // A job in JSON may have a single block without a list.
-        let written = &task["Config"]["network"];
-        let blocks = written.as_array().map_or(std::slice::from_ref(written), Vec::as_slice);
-        names.extend(blocks.iter().filter_map(|block| block["name"].as_str()).map(str::to_owned));
-    }
-    names
+fn networks_of(group: &TaskGroup) -> impl Iterator<Item = String> {
+    group.container_networks().map(|network| network.name.to_owned())
 }

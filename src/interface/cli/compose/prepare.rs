@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::build::BuiltImages;
-use super::deployed::{self, DeployedProject, items};
+use super::deployed::{self, DeployedProject};
 use super::{contents, earlier_copies, flags, pull, release, summary, target};
 use crate::jobs::jobspec_input::{MAX_SOURCE_BYTES, report};
 use pannier_client::{Client, ClientError};
@@ -262,8 +262,8 @@ pub async fn require_accepted(client: &Client, name: &str, options: &Options, re
     if before.jobs.is_empty() {
         return Ok(());
     }
-    let models = before.models()?;
-    let target = Box::pin(target::discover(client, &before, &models)).await?;
+    let models = before.models();
+    let target = Box::pin(target::discover(client, &before)).await?;
     let mut options = Options { target, ..options.clone() };
     let (project, jobs) = Box::pin(convert(client, &models, &mut options, BindFiles::Compare)).await?;
     let trial = request.release(&project, jobs, &BTreeSet::new());
@@ -309,12 +309,8 @@ pub async fn from_files(client: &Client, outline: &Project, options: &mut Option
         let outdated = pull::outdated(client, outline, &selected, &containers).await;
         anyhow::Ok((containers, outdated))
     };
-    let discovery = async {
-        let models = before.models_in_background().await?;
-        let discovered = Box::pin(target::discover(client, &before, &models)).await?;
-        anyhow::Ok((models, discovered))
-    };
-    let ((containers, outdated), (models, discovered)) = tokio::try_join!(Box::pin(images), Box::pin(discovery))?;
+    let ((containers, outdated), discovered) = tokio::try_join!(Box::pin(images), Box::pin(target::discover(client, &before)))?;
+    let models = before.models();
     options.target = discovered;
     if !request.is_dry_run {
         Box::pin(refuse_live_copy(client, &models, options, request)).await?;
@@ -362,9 +358,9 @@ fn ends_containers(change: &ChangedService) -> bool {
 }
 
 /// Makes the scheduler prefer the node of the other projects in an external network.
-async fn prefer_neighbours(client: &Client, project: &Project, jobs: &mut [JobRegisterRequest]) -> Result<(), ClientError> {
+async fn prefer_neighbours(client: &Client, project: &Project, jobs: &mut [JobRegisterRequest]) -> anyhow::Result<()> {
     if let Some(main) = jobs.iter_mut().find(|request| request.job["ID"] == project.name.as_str())
-        && items(&main.job, "Affinities").is_empty()
+        && main.job["Affinities"].as_array().is_none_or(Vec::is_empty)
         && !project.services.iter().any(|service| service.is_spread)
         && let Some(row) = summary::neighbours(client, project).await?.first()
     {

@@ -2,10 +2,9 @@
 
 use clap::Args;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::control::{Selected, Selection};
-use super::deployed::{self, DeployedProject, items, number};
+use super::deployed::{self, DeployedProject, number};
 use super::format::{RowFormat, aligned};
 use super::names::full_name;
 use super::service_state::{Health, State, States, exit_code, has_ended, is_unreachable};
@@ -18,7 +17,7 @@ use crate::sites::choice::Place;
 use crate::style::Style;
 use crate::table::{Cell, Table};
 use pannier_client::{Client, ClientError};
-use pannier_model::{Job, Task, pushed_image};
+use pannier_model::{Task, TaskGroup, pushed_image};
 use pannier_releases::edit::created_count;
 use pannier_wire::types::allocation::AllocationListStub;
 
@@ -147,10 +146,9 @@ pub struct Publisher {
 }
 
 /// The `host_network` of a group's port.
-fn host_network_of<'a>(group: Option<&'a Value>, label: &str) -> &'a str {
-    let Some(network) = group.map(|group| &group["Networks"][0]) else { return "" };
-    let mut ports = items(network, "DynamicPorts").iter().chain(items(network, "ReservedPorts"));
-    ports.find(|port| port["Label"] == label).and_then(|port| port["HostNetwork"].as_str()).unwrap_or_default()
+fn host_network_of<'a>(group: Option<&'a TaskGroup>, label: &str) -> &'a str {
+    let port = group.and_then(|group| group.ports().find(|port| *port.label == *label));
+    port.map_or("", |port| &port.host_network)
 }
 
 impl Publisher {
@@ -258,7 +256,7 @@ async fn add_waiting(
             if !is_unplaced(&problem) || !(services.is_empty() || services.contains(&problem.group)) {
                 continue;
             }
-            let image = deployed::group(job.json(), &problem.group).and_then(|group| group["Tasks"][0]["Config"]["image"].as_str());
+            let image = job.model.group(&problem.group).and_then(|group| group.tasks.first()?.image());
             for number in free_numbers(containers, &problem.group, problem.count) {
                 containers.push(Container {
                     name: full_name(project, &problem.group, number),
@@ -317,7 +315,6 @@ async fn describe(
     services: &[String],
     rows: Vec<(AllocationListStub, State)>,
 ) -> anyhow::Result<Vec<Container>> {
-    let image = |config: &Value| config["image"].as_str().unwrap_or_default().to_owned();
     let is_at_sites = project.is_at_sites();
     let mut containers = Vec::new();
     for (mut row, state) in rows {
@@ -326,14 +323,15 @@ async fn describe(
         let current = project.job(&row.job_id).filter(|job| job.version == row.job_version && row.allocated_resources.is_some());
         let own;
         let (job, resources) = match current {
-            Some(job) => (Some(job.json()), row.allocated_resources.take()),
+            Some(job) => (Some(&job.model), row.allocated_resources.take()),
             None => {
-                own = client.allocation(&row.id).await?;
-                (own.job.as_ref(), own.allocated_resources.clone())
+                let allocation = client.allocation(&row.id).await?;
+                own = allocation.job.as_ref().map(deployed::stored_model).transpose()?;
+                (own.as_ref(), allocation.allocated_resources)
             }
         };
-        let group = job.and_then(|job| deployed::group(job, &row.task_group));
-        let config = group.map_or(&Value::Null, |group| &group["Tasks"][0]["Config"]);
+        let group = job.and_then(|job| job.group(&row.task_group));
+        let task = group.and_then(|group| group.tasks.first());
         let resources = resources.filter(|_| is_live);
         let ports = resources.into_iter().flat_map(|resources| resources.shared.ports);
         let published = ports.filter(|port| host_network_of(group, &port.label) != pannier_model::host_network::CLUSTER);
@@ -342,7 +340,7 @@ async fn describe(
             published_port: port.value,
             protocol: ["tcp", "udp"]
                 .into_iter()
-                .find(|name| items(config, &format!("{name}_ports")).iter().any(|label| *label == port.label)),
+                .find(|name| task.is_some_and(|task| task.config.texts(&format!("{name}_ports")).any(|label| label == port.label))),
             host_network: host_network_of(group, &port.label).to_owned(),
             host: port.host_ip,
         });
@@ -353,7 +351,7 @@ async fn describe(
         containers.push(Container {
             name: full_name(project, &row.task_group, number(&row)),
             project: project.name.clone(),
-            image: image(config),
+            image: task.map_or("", |task| task.config.text("image")).to_owned(),
             state: word,
             health: state.health(),
             status: if is_outdated { format!("{status} in an earlier release") } else { status },
@@ -361,7 +359,7 @@ async fn describe(
             publishers: publishers.collect(),
             number: number(&row),
             is_live,
-            command: items(config, "args").iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
+            command: task.into_iter().flat_map(|task| task.config.texts("args")).collect::<Vec<_>>().join(" "),
             created: pannier_util::clock::Timestamp(row.create_time).rfc3339(),
             id: row.id,
             service: row.task_group,
@@ -369,12 +367,7 @@ async fn describe(
             site: if is_at_sites { row.site } else { String::new() },
         });
     }
-    // Reading a job takes time, and few have a service without containers.
-    let idle = project.jobs.iter().filter(|job| !job.stop && items(job.json(), "TaskGroups").iter().any(|group| group["Count"] == 0));
-    let jobs: Vec<Job> = idle.map(|job| deployed::model(job.json())).collect::<anyhow::Result<_>>()?;
-    for group in
-        jobs.iter().flat_map(|job| &job.groups).filter(|group| services.is_empty() || services.iter().any(|name| **name == *group.name))
-    {
+    for group in project.groups().filter(|group| services.is_empty() || services.iter().any(|name| **name == *group.name)) {
         containers.extend((1..=created_count(group).unwrap_or(0)).map(|number| Container {
             name: full_name(project, &group.name, number),
             project: project.name.clone(),

@@ -105,17 +105,16 @@ pub async fn anonymous_volumes(client: &Client, project: &Project, services: &[S
 /// The services with a running container that the release would stop with another time than `timeout`.
 fn with_other_grace_period(prepared: &Prepared, changes: &[ChangedService], timeout: Duration) -> anyhow::Result<Vec<String>> {
     let mut found = Vec::new();
-    for document in &prepared.before.jobs {
-        let job = deployed::model(document.json())?;
+    for job in prepared.before.jobs.iter().map(|job| &job.model) {
         for change in changes {
             let Some(group) = job.group(&change.service) else { continue };
             let kept = match change.action {
                 ServiceAction::Replaced | ServiceAction::Removed => 0,
-                ServiceAction::Scaled => new_count(prepared, &change.service),
+                ServiceAction::Scaled => new_count(prepared, &change.service)?,
                 _ => continue,
             };
             let mut own = prepared.containers.iter().filter(|container| container.task_group == change.service);
-            let stops_one = own.any(|container| is_running(container) && u64::from(number(container)) > kept);
+            let stops_one = own.any(|container| is_running(container) && number(container) > kept);
             if stops_one && group.tasks.iter().any(|task| task.kill_timeout != timeout) {
                 found.push(change.service.clone());
             }
@@ -124,8 +123,8 @@ fn with_other_grace_period(prepared: &Prepared, changes: &[ChangedService], time
     Ok(found)
 }
 
-fn new_count(prepared: &Prepared, service: &str) -> u64 {
-    let jobs = prepared.release.converted.iter().flat_map(|converted| &converted.jobs);
-    let mut groups = jobs.flat_map(|converted| deployed::items(&converted.job, "TaskGroups"));
-    groups.find(|group| deployed::name_of(group) == service).and_then(|group| group["Count"].as_u64()).unwrap_or(0)
+fn new_count(prepared: &Prepared, service: &str) -> anyhow::Result<u32> {
+    let requests = prepared.release.converted.iter().flat_map(|converted| &converted.jobs);
+    let jobs = requests.map(|request| deployed::model(&request.job)).collect::<anyhow::Result<Vec<_>>>()?;
+    Ok(jobs.iter().find_map(|job| job.group(service)).map_or(0, |group| group.count))
 }

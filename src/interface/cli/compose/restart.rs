@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use serde_json::Value;
 
 use super::control::{Selected, Selection};
-use super::deployed::{DeployedProject, container_name, is_running, items, name_of};
+use super::deployed::{DeployedProject, container_name, is_running};
 use super::service_state::{is_paused, is_stopped, is_unreachable};
 use super::{containers, schedules};
 use crate::exit::{Exit, Outcome};
@@ -18,6 +17,7 @@ use crate::output::{note, print};
 use crate::sites::choice::{Chosen, Place};
 use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
+use pannier_model::{Task, TaskGroup};
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 use pannier_wire::types::restart::{JobRestart, JobRestartRequest, RestartedInstance};
 use pannier_wire::types::status::{ClientStatus, RestartPhase};
@@ -81,26 +81,23 @@ impl RestartArgs {
         if !chosen.is_limited() {
             schedules::resume(&session.client, &project, &services).await?;
         }
-        let is_restarted = |group: &&Value| rows.iter().any(|row| row.task_group == name_of(group));
-        for group in project.groups().filter(is_restarted).filter(|group| has_sent_files(&group["Tasks"][0])) {
-            note(&format!("{} still has the files that were sent last; `pannier compose up` sends their changes.", name_of(group)));
+        let is_restarted = |group: &&TaskGroup| rows.iter().any(|row| *row.task_group == *group.name);
+        for group in project.groups().filter(is_restarted).filter(|group| group.tasks.iter().any(has_sent_files)) {
+            note(&format!("{} still has the files that were sent last; `pannier compose up` sends their changes.", group.name));
         }
         Ok(Exit::Ok)
     }
 }
 
 fn has_node_schedule(project: &DeployedProject, service: &str) -> bool {
-    project.groups().any(|group| name_of(group) == service && !group["Tasks"][0]["Config"]["schedule"].is_null())
+    project.group(service).is_some_and(TaskGroup::has_node_schedule)
 }
 
-fn has_sent_files(task: &Value) -> bool {
-    let is_filled = |setting: &Value| !setting["sync_from"].is_null();
-    let config = &task["Config"];
-    let is_time_zone = |template: &Value| template["DestPath"].as_str().is_some_and(|path| path.starts_with("local/machine/"));
-    // The template of `site_env` reads the site's values on the node.
-    let is_environment = |template: &Value| template["Envvars"] == true;
-    let has_copies = items(task, "Templates").iter().any(|template| !is_time_zone(template) && !is_environment(template));
-    has_copies || !config["image_mount"].is_null() || items(config, "volume_setting").iter().any(is_filled)
+fn has_sent_files(task: &Task) -> bool {
+    // The time zone and the site's values for `site_env` come from the node.
+    let has_copies = task.templates.iter().any(|template| !template.destination.starts_with("local/machine/") && !template.env);
+    let fills_volume = task.config.blocks("volume_setting").iter().any(|setting| !setting.blocks("sync_from").is_empty());
+    has_copies || fills_volume || !task.config.blocks("image_mount").is_empty()
 }
 
 /// The other services that restart with `services`, directly or through each other.
@@ -171,7 +168,7 @@ fn not_restarted(services: &[String], flags: &str) -> Option<String> {
 }
 
 fn has_replicas(project: &DeployedProject, row: &AllocationListStub, existing: &[AllocationListStub], chosen: &Chosen) -> bool {
-    let count = project.groups().find(|group| name_of(group) == row.task_group).and_then(|group| group["Count"].as_u64());
+    let count = project.group(&row.task_group).map(|group| group.count);
     count.is_some_and(|count| count > 1) || existing.iter().any(|other| chosen.is_replica(row, other))
 }
 
@@ -255,8 +252,12 @@ mod tests {
 
     #[test]
     fn the_values_of_a_site_are_no_sent_files() {
-        assert!(!has_sent_files(&json!({"Templates": [{"DestPath": "secrets/site.env", "Envvars": true}]})));
-        assert!(has_sent_files(&json!({"Templates": [{"DestPath": "local/binds/a.css", "Envvars": false}]})));
+        let has_files = |template: serde_json::Value| {
+            let job = json!({"ID": "shop", "TaskGroups": [{"Tasks": [{"Templates": [template]}]}]});
+            has_sent_files(&crate::compose::deployed::stored_model(&job).unwrap().groups[0].tasks[0])
+        };
+        assert!(!has_files(json!({"DestPath": "secrets/site.env", "Envvars": true})));
+        assert!(has_files(json!({"DestPath": "local/binds/a.css", "Envvars": false})));
     }
 
     #[test]

@@ -270,7 +270,7 @@ impl RunArgs {
         if let Some(image) = image {
             self.set_image(&mut job, &image.pinned_name);
         }
-        let is_spread = |name: &str| deployed.groups().any(|group| group["Name"] == name && group["AnyNode"] == true);
+        let is_spread = |name: &str| deployed.group(name).is_some_and(|group| group.any_node);
         let rows = deployed.existing(client, &[]).await?;
         if let Some(row) = rows.iter().find(|row| is_running(row) && row.job_id == name && !is_spread(&row.task_group)) {
             job.constraints.push(Constraint {
@@ -300,8 +300,8 @@ impl RunArgs {
     }
 
     async fn job_from_files(&self, client: &Client, deployed: &DeployedProject, one_off: OneOff) -> anyhow::Result<(Job, Vec<Variable>)> {
-        let models = deployed.models()?;
-        let target = target::discover(client, deployed, &models).await?;
+        let models = deployed.models();
+        let target = target::discover(client, deployed).await?;
         let options = self.project.options(std::slice::from_ref(&self.service))?;
         let mut options = Options { target, one_off: Some(one_off), ..options };
         let only_service =

@@ -6,11 +6,9 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
-use serde_json::Value;
 
-use super::deployed::items;
 use pannier_client::Client;
-use pannier_model::{AllocClientStatus, event_kind};
+use pannier_model::{AllocClientStatus, TaskGroup, event_kind};
 use pannier_releases::{Check, ContainerState};
 use pannier_util::sync::lock;
 use pannier_wire::types::allocation::AllocationListStub;
@@ -111,9 +109,9 @@ impl State {
     }
 
     /// Counts a health check that the group declares as starting while the node does not report it, as after a reboot.
-    pub fn in_group(self, group: &Value) -> Self {
-        let test = items(&group["Tasks"][0]["Config"]["healthcheck"][0], "test");
-        let has_check = test.first().is_some_and(|kind| kind != "NONE");
+    pub fn in_group(self, group: &TaskGroup) -> Self {
+        let check = group.tasks.first().and_then(|task| task.config.blocks("healthcheck").first());
+        let has_check = check.and_then(|check| check.texts("test").next()).is_some_and(|kind| kind != "NONE");
         if has_check && self == Self::Running(Health::Unchecked) { Self::Running(Health::Starting) } else { self }
     }
 
@@ -229,13 +227,17 @@ pub fn exit_code(row: &AllocationListStub) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn a_declared_check_that_is_not_reported_has_not_passed() {
-        let health = |config: Value| State::Running(Health::Unchecked).in_group(&json!({"Tasks": [{"Config": config}]})).health();
+        let health = |config: Value| {
+            let job =
+                crate::compose::deployed::stored_model(&json!({"ID": "shop", "TaskGroups": [{"Tasks": [{"Config": config}]}]})).unwrap();
+            State::Running(Health::Unchecked).in_group(&job.groups[0]).health()
+        };
         assert_eq!(health(json!({"healthcheck": [{"test": ["CMD", "true"]}]})), "starting");
         assert_eq!(health(json!({"healthcheck": [{"test": ["NONE"]}]})), "");
         assert_eq!(health(json!({"healthcheck": [{}]})), "");

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::deployed::{self, DeployedProject, is_running, items};
+use super::deployed::{self, DeployedProject, is_running};
 use super::ps;
 use super::service_state::task;
-use super::target::unless_denied;
 use crate::connection::Session;
 use crate::ingress;
 use crate::output::{note, print};
 use crate::style::printable;
 use crate::table::Table;
-use pannier_client::{Client, ClientError};
+use pannier_client::Client;
 use pannier_compose::{Project, Storage, StorageKind};
+use pannier_model::TaskGroup;
 use pannier_model::event_cause::EventCause;
 use pannier_wire::types::allocation::AllocationListStub;
 
@@ -31,17 +31,14 @@ pub fn print_substitutes(project: &Project) {
 }
 
 /// The running containers of other projects in the project's external networks.
-pub async fn neighbours(client: &Client, project: &Project) -> Result<Vec<AllocationListStub>, ClientError> {
+pub async fn neighbours(client: &Client, project: &Project) -> anyhow::Result<Vec<AllocationListStub>> {
     let mut rows = Vec::new();
     if project.external_networks.is_empty() {
         return Ok(rows);
     }
-    for job in unless_denied(deployed::all_jobs(client).await)?
-        .iter()
-        .filter(|job| !job.stop && job.json()["Meta"][Project::META_KEY] != project.name.as_str())
-    {
-        let is_external = |network: &serde_json::Value| project.external_networks.iter().any(|name| network["name"] == name.as_str());
-        if items(job.json(), "TaskGroups").iter().any(|group| items(&group["Tasks"][0]["Config"], "network").iter().any(is_external)) {
+    for job in deployed::jobs_of_others(client, &project.name).await? {
+        let mut networks = job.model.groups.iter().flat_map(TaskGroup::container_networks);
+        if networks.any(|network| project.external_networks.iter().any(|name| name == network.name)) {
             rows.extend(client.job_allocations(&job.id, false).await?.into_iter().filter(is_running));
         }
     }

@@ -35,13 +35,9 @@ fn accepts_privileges(node: &NodeListStub) -> bool {
 
 /// What the project has decided before, and which releases the nodes run. [`Target::nodes`] stays unknown.
 pub async fn recorded(client: &Client, deployed: &DeployedProject) -> anyhow::Result<(Target, Vec<NodeListStub>)> {
-    recorded_in(client, deployed, &deployed.models()?).await
-}
-
-async fn recorded_in(client: &Client, deployed: &DeployedProject, models: &[Job]) -> anyhow::Result<(Target, Vec<NodeListStub>)> {
     let variables = ProjectVariables(items_at(client, &ProjectVariables::path(&deployed.name)).await?);
     let mut target = Target { variables, is_of_cluster: true, ..Target::default() };
-    for job in models {
+    for job in deployed.jobs.iter().map(|job| &job.model) {
         target.note_job(job);
     }
     if target.defaults.is_none() {
@@ -72,9 +68,9 @@ async fn recorded_in(client: &Client, deployed: &DeployedProject, models: &[Job]
     Ok((target, nodes))
 }
 
-/// For a command that pushes files, and may bind those of this machine. `models` are those of `deployed`.
-pub async fn discover(client: &Client, deployed: &DeployedProject, models: &[Job]) -> anyhow::Result<Target> {
-    let (target, nodes) = recorded_in(client, deployed, models).await?;
+/// For a command that pushes files, and may bind those of this machine.
+pub async fn discover(client: &Client, deployed: &DeployedProject) -> anyhow::Result<Target> {
+    let (target, nodes) = recorded(client, deployed).await?;
     let only = nodes.first().filter(|_| nodes.len() == 1);
     let own_id = if only.is_some() { None } else { resolve::own_node(client).await.ok() };
     let mut own = None;

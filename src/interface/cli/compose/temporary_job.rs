@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 
-use super::deployed::{items, name_of};
+use super::deployed;
 use super::prepare::registration;
 use super::release::{self, Goal, Need};
 use super::variables::StoredVariables;
@@ -48,12 +48,13 @@ pub async fn start_text(session: &Session, jobspec: Jobspec) -> anyhow::Result<R
 /// Returns the container when it has started. [`remove`] has to follow, also after an error.
 pub async fn start(session: &Session, mut request: JobRegisterRequest, variables: &[Variable]) -> anyhow::Result<RemoteTask> {
     let (client, mut stored) = (&session.client, StoredVariables::default());
-    let id = request.job["ID"].as_str().unwrap_or_default().to_owned();
+    let job = deployed::model(&request.job)?;
+    let id = job.key.id.to_string();
     Box::pin(reserve(client, &id, &request)).await?;
     stored.store(client, variables).await?;
     stored.mark(&mut request.job);
     let evaluation = client.register_job(&request).await?.eval_id;
-    let goal = Goal::of(items(&request.job, "TaskGroups").iter().map(|group| name_of(group).to_owned()), Need::Started);
+    let goal = Goal::of(job.groups.iter().map(|group| group.name.to_string()), Need::Started);
     Box::pin(release::until_job_has_started(session, &id, evaluation, &goal)).await?;
     let Some(row) = client.job_allocations(&id, false).await?.pop() else { bail!("the job {id} was stopped") };
     Ok(RemoteTask { client: client.clone(), allocation: row.id, name: row.task_group, user: None })
@@ -85,7 +86,7 @@ async fn is_hidden(client: &Client, id: &str) -> bool {
 
 /// Deletes the job's variables, and then purges it: the rights for them may end with the job.
 pub async fn remove(client: &Client, id: &str) -> anyhow::Result<()> {
-    let exists = super::target::unless_denied(super::deployed::job(client, id).await)?.is_some();
+    let exists = super::target::unless_denied(deployed::job(client, id).await)?.is_some();
     if exists {
         super::containers::stop_job(client, id).await?;
     }

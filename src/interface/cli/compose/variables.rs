@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 
-use super::deployed::{items, name_of};
-use pannier_client::{Client, ClientError, VariableChanged};
+use super::deployed;
+use pannier_client::{Client, VariableChanged};
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
+use pannier_model::{Job, TaskGroup};
 use pannier_wire::types::variable::Variable;
 
 type Items = BTreeMap<String, String>;
@@ -65,9 +66,9 @@ impl StoredVariables {
 
     /// Writes the modify indexes into the tasks of a job, so that new values replace its containers.
     pub fn mark(&self, job: &mut Value) {
-        let id = job["ID"].clone();
+        let id = job["ID"].as_str().unwrap_or_default().to_owned();
         for group in job["TaskGroups"].as_array_mut().into_iter().flatten() {
-            let Some(index) = self.indexes.get(&path_of(&id, group)) else { continue };
+            let Some(index) = self.indexes.get(&path_of(&id, group["Name"].as_str().unwrap_or_default())) else { continue };
             for task in group["Tasks"].as_array_mut().into_iter().flatten() {
                 task["Meta"][VARIABLE_INDEX_KEY] = index.to_string().into();
             }
@@ -75,20 +76,23 @@ impl StoredVariables {
     }
 }
 
-fn path_of(job_id: &Value, group: &Value) -> String {
-    format!("nomad/jobs/{}/{}", job_id.as_str().unwrap_or_default(), name_of(group))
+fn path_of(job: &str, group: &str) -> String {
+    format!("nomad/jobs/{job}/{group}")
 }
 
 /// The paths of the variables that were stored for a job.
-pub fn paths(job: &Value) -> Vec<String> {
-    let has_variable = |group: &&Value| items(group, "Tasks").iter().any(|task| task["Meta"][VARIABLE_INDEX_KEY].is_string());
-    items(job, "TaskGroups").iter().filter(has_variable).map(|group| path_of(&job["ID"], group)).collect()
+pub fn paths(job: &Job) -> Vec<String> {
+    let has_variable = |group: &&TaskGroup| group.tasks.iter().any(|task| task.meta.contains_key(VARIABLE_INDEX_KEY));
+    job.groups.iter().filter(has_variable).map(|group| path_of(&job.key.id, &group.name)).collect()
 }
 
 /// The paths of the variables that any stored version of a job needs. Those of removed services are kept for a revert.
-pub async fn paths_of_versions(client: &Client, id: &str) -> Result<BTreeSet<String>, ClientError> {
+pub async fn paths_of_versions(client: &Client, id: &str) -> anyhow::Result<BTreeSet<String>> {
     match client.job_versions(id, false).await {
         Err(error) if error.is_not_found() || error.is_denied() => Ok(BTreeSet::new()),
-        other => Ok(other?.versions.iter().flat_map(|job| paths(job.json())).collect()),
+        other => {
+            let versions = other?.versions.iter().map(|job| deployed::stored_model(job.json())).collect::<anyhow::Result<Vec<_>>>()?;
+            Ok(versions.iter().flat_map(paths).collect())
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{backup_age, contact_age, explain_old_servers};
+use super::{backup_age, contact_age};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::show;
@@ -25,7 +25,7 @@ pub struct ListArgs {
 impl ListArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let sites = session.client.list_sites().await.map_err(explain_old_servers)?;
+        let sites = session.client.list_sites().await?;
         show(self.json, &sites, || render(&sites, Timestamp::now(), session.style))?;
         Ok(Exit::Ok)
     }

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use crate::exit::Outcome;
 use crate::table::Cell;
 use crate::time;
-use pannier_client::{Client, ClientError};
+use pannier_client::Client;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::site::{BackupState, SiteStatus};
 
@@ -38,19 +38,9 @@ impl SiteCommand {
 
 /// Reads a site that the user has named.
 pub async fn find(client: &Client, name: &str) -> anyhow::Result<SiteStatus> {
-    client.site(name).await.map_err(|error| match explain_old_servers(error).downcast::<ClientError>() {
-        Ok(error) if error.is_not_found() => anyhow::anyhow!("there is no site {name:?}; `pannier site list` shows all"),
-        Ok(error) => error.into(),
-        Err(explained) => explained,
-    })
-}
-
-fn explain_old_servers(error: ClientError) -> anyhow::Error {
-    match &error {
-        ClientError::Status { code: 404, message, .. } if message.starts_with("no such endpoint") => {
-            anyhow::anyhow!("sites need pannier 0.18 on the servers: upgrade them, or name the node")
-        }
-        _ => error.into(),
+    match client.site(name).await {
+        Err(error) if error.is_not_found() => anyhow::bail!("there is no site {name:?}; `pannier site list` shows all"),
+        other => Ok(other?),
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::compose::deployed::{self, DeployedProject};
+use crate::compose::deployed::DeployedProject;
 use crate::compose::summary::warnings_of;
 use crate::output::note;
 use crate::style::printable;
@@ -57,7 +57,7 @@ async fn read(client: &Client, source: &Source) -> anyhow::Result<Report> {
             other => other?,
         };
         for document in project.jobs.iter().filter(|job| !job.stop && job.periodic.is_none()) {
-            let job = deployed::model(document.json())?;
+            let job = &document.model;
             for group in job.groups.iter().filter(|group| gets_files(group)) {
                 let rows = project.existing(client, &[group.name.to_string()]).await?;
                 report.warnings.extend(rows.iter().flat_map(warnings_of));

@@ -40,6 +40,18 @@ impl Callers {
         Self { cgroups: Arc::new(Cgroups::detect()), tasks_have_cgroups, searches: Arc::new(Semaphore::new(SEARCHES)) }
     }
 
+    /// A caller whose socket is not found has the rights of a task. `is_unsupported`: the kernel does not look up single sockets.
+    async fn search(self, remote: SocketAddr, local: SocketAddr, socket: Option<TcpSocket>, is_unsupported: bool) -> Caller {
+        let permit = Arc::clone(&self.searches).acquire_owned().await;
+        let search = move || {
+            let _permit = permit;
+            let find = if is_unsupported { processes::listed_socket } else { TcpSocket::find };
+            let socket = if is_unsupported { find(remote, local) } else { socket };
+            socket.map(|socket| self.owner(socket, || find(remote, local) == Some(socket)))
+        };
+        tokio::task::spawn_blocking(search).await.ok().flatten().unwrap_or(Caller::Task)
+    }
+
     /// Blocks.
     fn owner(&self, socket: TcpSocket, is_still_open: impl FnOnce() -> bool) -> Caller {
         let place = socket.cgroup.map_or(Place::Unknown, |id| self.cgroups.place(id));
@@ -79,17 +91,7 @@ impl Guard for Callers {
         if stream.peer_addr().is_err() {
             return ready(Caller::Task).boxed();
         }
-        let callers = self.clone();
-        Box::pin(async move {
-            let permit = Arc::clone(&callers.searches).acquire_owned().await;
-            let search = move || {
-                let _permit = permit;
-                let find = if is_unsupported { processes::listed_socket } else { TcpSocket::find };
-                let socket = if is_unsupported { find(remote, local) } else { socket };
-                socket.map(|socket| callers.owner(socket, || find(remote, local) == Some(socket)))
-            };
-            tokio::task::spawn_blocking(search).await.ok().flatten().unwrap_or(Caller::Task)
-        })
+        Box::pin(self.clone().search(remote, local, socket, is_unsupported))
     }
 }
 
@@ -107,5 +109,13 @@ mod tests {
         assert!(!hidden_is_task(Uid::from_raw(1000), || true));
         assert!(hidden_is_task(Uid::from_raw(1000), || false));
         assert!(hidden_is_task(Uid::from_raw(0), || true));
+    }
+
+    #[tokio::test]
+    async fn a_caller_whose_socket_is_not_found_has_the_rights_of_a_task() {
+        let unconnected = SocketAddr::from(([127, 0, 0, 1], 0));
+        for is_unsupported in [false, true] {
+            assert!(matches!(Callers::new(true).search(unconnected, unconnected, None, is_unsupported).await, Caller::Task));
+        }
     }
 }

@@ -55,7 +55,7 @@ use pannier_model::security::Identity;
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::{Channel, RemoteLink, RpcError};
 use pannier_server::{Server, request_id};
-use pannier_state::image_holders::holder_id;
+use pannier_state::nodes::image_holders::holder_id;
 use pannier_state::requests::{AddRsaKey, ServerError};
 use pannier_util::query_string;
 

@@ -7,7 +7,7 @@ use super::header;
 use crate::forwarding::wire::BufferedRequest;
 use pannier_api::{Target, token_of};
 use pannier_auth::Principal;
-use pannier_state::request_records::Fingerprint;
+use pannier_state::requests::records::Fingerprint;
 use pannier_tls::seal::SealKey;
 
 pub(super) struct Identity {

@@ -29,7 +29,7 @@ use pannier_api::routes::ServedBy;
 use pannier_api::{ApiError, Target};
 use pannier_server::request_claims::{Claim, ClaimError, KeyLocks};
 use pannier_server::{Server, request_id};
-use pannier_state::request_records::{MAX_RESPONSE_BYTES, RequestRecord, RequestRecords};
+use pannier_state::requests::records::{MAX_RESPONSE_BYTES, RequestRecord, RequestRecords};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;

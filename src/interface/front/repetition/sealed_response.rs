@@ -6,7 +6,7 @@ use axum::http::{Response, StatusCode};
 
 use crate::response::text;
 use pannier_server::request_claims::ClaimError;
-use pannier_state::request_records::MAX_RESPONSE_BYTES;
+use pannier_state::requests::records::MAX_RESPONSE_BYTES;
 use pannier_tls::seal::SealKey;
 
 const PURPOSE: &[u8] = b"pannier response v1";

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pannier_files::room::Need;
 use pannier_images::{ImageError, ImageStore, RegistryConfig};
+use pannier_strict_disk::StrictDisk;
 use pannier_util::skipped::skipped;
 
 use crate::support::image::{Archive, TestImage};
@@ -41,6 +42,27 @@ async fn images_outlive_the_agent() {
     pannier_files::removal::remove_tree(&before.layers[1]).unwrap();
     let reopened = open(store.directory.path(), RegistryConfig::default()).await;
     assert!(reopened.list().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_pulled_image_survives_a_power_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    if !rustix::process::geteuid().is_root() {
+        return skipped("container images: needs root");
+    }
+    let Some(disk) = StrictDisk::watch(directory.path()) else { return };
+    let store = open(directory.path(), RegistryConfig::default()).await;
+    let server = Server::with_image(image("a")).await;
+    let name = server.name("a");
+    store.ensure(&request(&name)).await.unwrap();
+    drop((server, store));
+    disk.cut_power();
+
+    let reopened = open(directory.path(), RegistryConfig::default()).await;
+    let image = reopened.ensure(&request(&name)).await.unwrap();
+    for (layer, file) in image.layers.iter().zip(["base", "a"]) {
+        assert_eq!(std::fs::read(layer.join(file)).unwrap(), b"x");
+    }
 }
 
 #[tokio::test]

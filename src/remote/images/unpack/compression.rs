@@ -5,8 +5,6 @@ use std::io::{self, BufRead, BufReader, Read};
 use bzip2::bufread::MultiBzDecoder;
 use flate2::bufread::MultiGzDecoder;
 use lzma_rust2::XzReader;
-use ruzstd::decoding::FrameDecoder;
-use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 
 use super::tar::invalid;
 use pannier_download::digest::{Digest, Hasher};
@@ -37,7 +35,7 @@ pub fn decompress<'a>(input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     Ok(if start.starts_with(GZIP) {
         Box::new(MultiGzDecoder::new(input))
     } else if start.starts_with(ZSTD) || start.get(1..4) == Some(ZSTD_SKIPPABLE) {
-        Box::new(Zstd { input, decoder: FrameDecoder::new(), in_frame: false })
+        Box::new(Zstd(zstd::Decoder::with_buffer(input)?))
     } else if start.starts_with(BZIP2) {
         Box::new(MultiBzDecoder::new(input))
     } else if start.starts_with(XZ) {
@@ -47,51 +45,15 @@ pub fn decompress<'a>(input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     })
 }
 
-/// A sequence of zstd frames, as parallel compressors write them.
-struct Zstd<R> {
-    input: R,
-    decoder: FrameDecoder,
-    in_frame: bool,
-}
-
-impl<R: BufRead> Zstd<R> {
-    /// Starts the next frame. Returns false at the end.
-    fn next_frame(&mut self) -> io::Result<bool> {
-        loop {
-            if self.input.fill_buf()?.is_empty() {
-                return Ok(false);
-            }
-            match self.decoder.reset(&mut self.input) {
-                Ok(()) => return Ok(true),
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
-                    io::copy(&mut self.input.by_ref().take(length.into()), &mut io::sink())?;
-                }
-                Err(error) => return Err(invalid(format!("its zstd data is damaged: {error}"))),
-            }
-        }
-    }
-}
+/// The library reports damaged data with the kind `Other`, which would count as a fault of the node.
+struct Zstd<R>(zstd::Decoder<'static, R>);
 
 impl<R: BufRead> Read for Zstd<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        use ruzstd::decoding::BlockDecodingStrategy::UptoBytes;
-        loop {
-            if !self.in_frame {
-                if !self.next_frame()? {
-                    return Ok(0);
-                }
-                self.in_frame = true;
-            }
-            while self.decoder.can_collect() == 0 && !self.decoder.is_finished() {
-                let decoded = self.decoder.decode_blocks(&mut self.input, UptoBytes(buffer.len()));
-                decoded.map_err(|error| invalid(format!("its zstd data is damaged: {error}")))?;
-            }
-            let count = self.decoder.read(buffer)?;
-            if count > 0 || buffer.is_empty() {
-                return Ok(count);
-            }
-            self.in_frame = false;
-        }
+        self.0.read(buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::Other => invalid(format!("its zstd data is damaged: {error}")),
+            _ => error,
+        })
     }
 }
 
@@ -124,5 +86,17 @@ impl<R: Read> Read for Measured<R> {
             return Err(invalid(format!("it unpacks to more than {} MiB, far more than it weighs", self.limit / (1024 * 1024))));
         }
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_zstd_data_is_the_fault_of_the_layer() {
+        let damaged = [&zstd::encode_all(&b"content"[..], 1).unwrap()[..], b"no frame"].concat();
+        let error = io::copy(&mut decompress(&damaged[..]).unwrap(), &mut io::sink()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -1,3 +1,4 @@
 mod deltas;
 mod link;
+mod power_cuts;
 mod resuming;

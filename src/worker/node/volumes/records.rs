@@ -145,3 +145,29 @@ impl Records {
 fn read(file: &Path) -> Option<CopyRecord> {
     pannier_codec::decode::<StoredRecord>(&fs::read(file).ok()?).ok().map(|stored| stored.0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_model::NodeId;
+    use pannier_strict_disk::StrictDisk;
+    use pannier_util::clock::Timestamp;
+
+    const KEY: CopyKey = (VolumeId(1), 0);
+
+    #[test]
+    fn each_change_of_a_record_survives_a_power_cut() {
+        let directory = tempfile::tempdir().unwrap();
+        let records = Records::new(&NodeConfig::new(directory.path().to_owned()));
+        records.store.make_root().unwrap();
+        let Some(disk) = StrictDisk::watch(directory.path()) else { return };
+
+        records.put(&Volume::new(KEY.0, "default".into(), "db".into(), NodeId(1), Timestamp(1)), 7).unwrap();
+        disk.cut_power();
+        assert_eq!(records.get(KEY).unwrap().seen_at, 7);
+
+        records.mark_replaced(KEY, 3).unwrap();
+        disk.cut_power();
+        assert_eq!(records.get(KEY).unwrap().replaced_by, 3);
+    }
+}

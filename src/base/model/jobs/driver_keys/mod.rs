@@ -3,9 +3,11 @@
 //! `config` itself.
 
 mod check;
+mod privileged;
 mod tables;
 
 pub use self::check::{WrongKey, check};
+pub use self::privileged::{possibly_privileged_keys, privileged_key};
 pub use self::tables::DRIVERS;
 
 /// The type of a key's value. Text with a reference (`${...}`) is allowed for every type, since the node resolves it.

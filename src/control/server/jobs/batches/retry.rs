@@ -11,7 +11,7 @@ use pannier_model::Job;
 use pannier_model::batch::MAX_RUNS_PER_REQUEST;
 use pannier_model::run::{BatchItem, RunCounts, RunParameters, RunRecord, RunStatus};
 use pannier_model::run_archive::RunQuery;
-use pannier_state::batch_requests::{BatchRetried, RetryBatch};
+use pannier_state::requests::batches::{BatchRetried, RetryBatch};
 use pannier_state::runs::{BatchOptions, NewRun, NewRuns};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;

@@ -9,7 +9,7 @@ use crate::{Server, ServerError, check_registration};
 use pannier_model::batch::{MAX_RUNS_PER_REQUEST, MAX_TEMPLATES};
 use pannier_model::run::{IMAGE_RUNS, RunParameters};
 use pannier_model::{Job, JobKey, Text};
-use pannier_state::batch_requests::{BatchRun, BatchStarted, RefusedRun, RunSource, StartBatch};
+use pannier_state::requests::batches::{BatchRun, BatchStarted, RefusedRun, RunSource, StartBatch};
 use pannier_state::runs::{BatchOptions, NewRun, NewRuns};
 use pannier_state::{Command, Rejection, State};
 use pannier_util::clock::Timestamp;

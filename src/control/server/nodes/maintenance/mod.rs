@@ -24,7 +24,7 @@ use pannier_model::maintenance::{Maintenance, MaintenancePhase};
 use pannier_model::{Eligibility, EvalStatus, JobKey, JobType, Node, NodeId, NodeStatus, Text};
 use pannier_scheduler::budget::Permits;
 use pannier_state::State;
-use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
+use pannier_state::requests::maintenance::{Finding, MaintenanceReport};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 

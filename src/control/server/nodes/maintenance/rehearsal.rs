@@ -18,7 +18,7 @@ use pannier_model::{
 };
 use pannier_scheduler::{Scheduler, dry_run, moves_without_gap};
 use pannier_state::command::Request;
-use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
+use pannier_state::requests::maintenance::{Finding, MaintenanceReport};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;

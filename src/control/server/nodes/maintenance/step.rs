@@ -10,7 +10,7 @@ use pannier_model::volume::VolumeOperation;
 use pannier_model::volume_move::{MovePhase, TrialStatus, VolumeMove};
 use pannier_model::{Node, NodeId, Volume, VolumeId};
 use pannier_state::State;
-use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
+use pannier_state::requests::maintenance::{Finding, MaintenanceReport};
 use pannier_util::clock::Timestamp;
 
 /// How long a failed maintenance can be seen.

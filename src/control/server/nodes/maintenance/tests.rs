@@ -14,8 +14,8 @@ use pannier_model::volume_move::{MovePhase, VolumeMove};
 use pannier_model::{AllocClientStatus, Volume, VolumeId, fixtures};
 use pannier_scheduler::budget::Obstacle;
 use pannier_state::Command;
-use pannier_state::maintenance_requests::DrainWithVolumes;
 use pannier_state::objects::Write;
+use pannier_state::requests::maintenance::DrainWithVolumes;
 
 const NOW: Timestamp = Timestamp(1);
 const NODE: NodeId = NodeId(1);

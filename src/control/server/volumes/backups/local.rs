@@ -7,7 +7,7 @@ use pannier_model::backup_worker::Expectation;
 use pannier_model::volume_backup::{BackupProgress, BackupRun, BackupSubject, BackupTask, Backups};
 use pannier_model::{NodeId, Text, Volume, VolumeId, local_snapshots};
 use pannier_state::State;
-use pannier_state::backup_requests::RestoreVolume;
+use pannier_state::requests::backups::RestoreVolume;
 use pannier_util::clock::Timestamp;
 
 #[derive(Debug, PartialEq, thiserror::Error)]

@@ -17,7 +17,7 @@ use crate::controller::{Controller, OnError, RoundError, while_leading};
 use pannier_files::removal::remove_tree;
 use pannier_model::NodeId;
 use pannier_model::pushed_image::{CopyStatus, Holder, PushedImage};
-use pannier_state::image_holders::ImageHolders;
+use pannier_state::nodes::image_holders::ImageHolders;
 use pannier_state::objects::Write;
 use pannier_util::blocking;
 use pannier_util::random::random_u128;

@@ -10,7 +10,7 @@ use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, CLUSTER_REPOSITO
 use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups, PAUSED};
 use pannier_model::{NodeId, NodeStatus, Text, Volume, VolumeId};
-use pannier_state::backup_requests::{BackupsChanged, ChangeBackups, RestoreVolume};
+use pannier_state::requests::backups::{BackupsChanged, ChangeBackups, RestoreVolume};
 use pannier_state::{Rejection, State};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;

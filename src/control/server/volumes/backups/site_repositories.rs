@@ -14,7 +14,7 @@ use pannier_model::backup_repository::{PasswordScope, named_repository};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerRequest, WorkerTask};
 use pannier_model::volume_backup::Backups;
 use pannier_state::State;
-use pannier_state::backup_requests::RestoreVolume;
+use pannier_state::requests::backups::RestoreVolume;
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::shell::{namespace_flag, quoted};

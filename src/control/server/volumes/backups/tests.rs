@@ -13,8 +13,8 @@ use pannier_model::node::{Node, NodeEvent, NodeEventKind};
 use pannier_model::volume::{MKDIR_PLUGIN, VolumeOperation, VolumeStatus, plugin_attribute};
 use pannier_model::volume_backup::{BackupOutcome, BackupStep, BackupSubject, BackupTask, Backups, SavedBackup, Verification};
 use pannier_model::{Job, JobType, NodeId, NodeStatus, Volume, VolumeId, fixtures, local_snapshots};
-use pannier_state::backup_requests::RestoreVolume;
 use pannier_state::objects::Write;
+use pannier_state::requests::backups::RestoreVolume;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 

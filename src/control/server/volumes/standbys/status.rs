@@ -10,7 +10,7 @@ use super::{conversion, promotion, switch, takeover};
 use pannier_model::node::NodeEventKind;
 use pannier_model::standby::{BOOT_TIME, FailoverMode, Readiness, Standby, StandbyNode, SwitchPhase, UNPROTECTED_PRECISION, has_keeper};
 use pannier_model::{NodeId, Text};
-use pannier_state::explanation::namespace_flag;
+use pannier_state::problems::explanation::namespace_flag;
 use pannier_util::go_duration;
 
 /// A new leader or a new standby has had its first report after this time.

@@ -17,7 +17,7 @@ use pannier_model::variable::{Items, LockId, RootKey, RootKeyChange, SealedItems
 use pannier_model::{DeploymentId, DeploymentStatus, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, Text, fixtures};
 use pannier_scheduler::{ChangeCounts, DryRun, Explanation};
 use pannier_state::command::{Collected, Request};
-use pannier_state::maintenance_requests::MaintenanceStart;
+use pannier_state::requests::maintenance::MaintenanceStart;
 use pannier_state::{Command, State, Store, Submission};
 use pannier_util::clock::Timestamp;
 

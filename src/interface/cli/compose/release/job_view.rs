@@ -117,7 +117,7 @@ impl Responses {
             deployed.unplaced.insert(problem.group.as_str().into(), unplaced);
         }
         for (row, state) in &self.rows {
-            let mut container = self.container(row, state, deployed.is_rolling_out(), now)?;
+            let mut container = self.container(&deployed.job, row, state, deployed.is_rolling_out(), now)?;
             let mut known = earlier.into_iter().flat_map(|earlier| &earlier.containers);
             if let Some(same) = known.find(|known| known.id == container.id && known.started_at == container.started_at) {
                 container.last_start = same.last_start;
@@ -136,12 +136,19 @@ impl Responses {
             version: document.version,
             job_modify_index: document.job_modify_index,
             submitter: is_revert.then(|| Arc::new(ActorKind::AutoRevert.into())),
-            ..deployed::model(document.json())?
+            ..deployed::stored_model(document.json())?
         })
     }
 
-    fn container(&self, row: &AllocationListStub, state: &State, is_rolling_out: bool, now: Timestamp) -> anyhow::Result<Container> {
-        let group = deployed::group(self.job.json(), &row.task_group).filter(|_| row.job_version == self.job.version);
+    fn container(
+        &self,
+        job: &Job,
+        row: &AllocationListStub,
+        state: &State,
+        is_rolling_out: bool,
+        now: Timestamp,
+    ) -> anyhow::Result<Container> {
+        let group = job.group(&row.task_group).filter(|_| row.job_version == self.job.version);
         let state = container_state(row, group.into_iter().fold(state.clone(), State::in_group));
         let is_confirmed = !is_rolling_out || row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
         let events = task(row).into_iter().flat_map(|task| &task.events);

@@ -9,7 +9,7 @@ use crate::components::{self, Severity};
 use pannier_api::VisibleState;
 use pannier_model::actor::ActorKind;
 use pannier_model::{DeploymentStatus, Job, JobKey, Text};
-use pannier_state::projects::VersionName;
+use pannier_state::jobs::projects::VersionName;
 
 /// Number of versions on the job's page.
 const MAX_SHOWN: usize = 7;

@@ -14,7 +14,7 @@ use crate::subject::Subject;
 use crate::{Search, components, layout};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
-use pannier_state::projects::VersionName;
+use pannier_state::jobs::projects::VersionName;
 use pannier_wire::types::diff::JobDiff;
 use pannier_wire::types::job::JobVersionsResponse;
 use pannier_wire::types::status::DiffType;

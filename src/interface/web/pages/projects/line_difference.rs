@@ -1,9 +1,12 @@
 //! The changed lines of a text, with a few lines around them.
 
-use maud::{Html, html};
+use std::time::{Duration, Instant};
 
-/// Number of pairs of lines that are compared. A larger changed part is shown as removed and added as a whole.
-const MAX_PAIRS: usize = 1 << 20;
+use maud::{Html, html};
+use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
+
+/// After this time, the rest of a changed part is shown as removed and added as a whole.
+const MAX_TIME: Duration = Duration::from_millis(20);
 const MAX_SHOWN: usize = 500;
 const CONTEXT: usize = 3;
 
@@ -39,49 +42,14 @@ fn render_line(line: Line<'_>) -> Html {
 
 fn compare<'a>(old: &'a str, new: &'a str) -> Vec<Line<'a>> {
     let [old, new] = [old, new].map(|text| text.lines().collect::<Vec<_>>());
-    let prefix = old.iter().zip(&new).take_while(|(one, other)| one == other).count();
-    let suffix = old[prefix..].iter().rev().zip(new[prefix..].iter().rev()).take_while(|(one, other)| one == other).count();
-    let mut lines: Vec<_> = old[..prefix].iter().copied().map(Line::Same).collect();
-    lines.extend(align(&old[prefix..old.len() - suffix], &new[prefix..new.len() - suffix]));
-    lines.extend(old[old.len() - suffix..].iter().copied().map(Line::Same));
-    lines
-}
-
-/// Keeps the longest common subsequence.
-fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
-    let mut lines = Vec::new();
-    let (mut row, mut column) = (0, 0);
-    if (1..=MAX_PAIRS).contains(&old.len().saturating_mul(new.len())) {
-        let common = common_lengths(old, new);
-        while row < old.len() && column < new.len() {
-            if old[row] == new[column] {
-                lines.push(Line::Same(old[row]));
-                row += 1;
-                column += 1;
-            } else if common[row + 1][column] >= common[row][column + 1] {
-                lines.push(Line::Removed(old[row]));
-                row += 1;
-            } else {
-                lines.push(Line::Added(new[column]));
-                column += 1;
-            }
-        }
-    }
-    lines.extend(old[row..].iter().copied().map(Line::Removed));
-    lines.extend(new[column..].iter().copied().map(Line::Added));
-    lines
-}
-
-/// The length of the longest common subsequence of `old[row..]` and `new[column..]`. It is at most the square root of [`MAX_PAIRS`].
-fn common_lengths(old: &[&str], new: &[&str]) -> Vec<Vec<u16>> {
-    let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
-    for (row, one) in old.iter().enumerate().rev() {
-        for (column, other) in new.iter().enumerate().rev() {
-            common[row][column] =
-                if one == other { common[row + 1][column + 1] + 1 } else { common[row + 1][column].max(common[row][column + 1]) };
-        }
-    }
-    common
+    let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + MAX_TIME));
+    let changes = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new));
+    let lines = changes.map(|change| match change.tag() {
+        ChangeTag::Equal => Line::Same(change.value()),
+        ChangeTag::Delete => Line::Removed(change.value()),
+        ChangeTag::Insert => Line::Added(change.value()),
+    });
+    lines.collect()
 }
 
 #[cfg(test)]

@@ -39,14 +39,9 @@ pub struct Node<'a> {
 
 /// Why the operator's settings forbid this container; `None`: they allow it.
 pub fn rejection(settings: &Settings, options: &DockerOptions) -> Option<String> {
-    let wishes = [
-        (settings.privileged, "privileged"),
-        (settings.host_pid, "pid_mode"),
-        (settings.host_ipc, "ipc_mode"),
-        (settings.host_uts, "uts_mode"),
-        (settings.security.open_system_paths, "security_opt"),
-    ];
-    if let Some((_, key)) = wishes.into_iter().find(|(is_wanted, _)| *is_wanted && !options.allow_privileged) {
+    if let Some(key) = settings.privileged_key
+        && !options.allow_privileged
+    {
         return Some(format!(
             "config.{key}: this node runs no privileged containers: its docker plugin does not say `allow_privileged = true`"
         ));

@@ -19,7 +19,7 @@ use pannier_images::{Credentials, Reference};
 use pannier_isolation::Capabilities;
 use pannier_isolation::plan::DevicePlan;
 use pannier_model::pull_policy::PullRule;
-use pannier_model::{ConfigValue, operator_paths};
+use pannier_model::{ConfigValue, driver_keys, operator_paths};
 use pannier_util::builtin::Adjusted;
 use pannier_util::byte_size::{self, Notation};
 
@@ -66,6 +66,8 @@ pub struct Settings {
     pub host_pid: bool,
     pub host_ipc: bool,
     pub host_uts: bool,
+    /// A key that needs `allow_privileged`.
+    pub privileged_key: Option<&'static str>,
     pub init: bool,
     pub interactive: bool,
     /// `tty`.
@@ -156,6 +158,7 @@ impl Settings {
             host_pid: r.choice("pid_mode", &["private", "host"]).is_some(),
             host_ipc: r.choice("ipc_mode", &["private", "none", "shareable", "host"]) == Some("host"),
             host_uts: r.choice("uts_mode", &["private", "host"]).is_some(),
+            privileged_key: driver_keys::privileged_key(config),
             init: r.boolean("init"),
             interactive: r.boolean("interactive"),
             terminal: r.boolean("tty"),

@@ -1,0 +1,7 @@
+//! What is derived from the specifications and allocations of jobs.
+
+pub(crate) mod job_status;
+mod memory_limits;
+pub mod projects;
+pub mod summary;
+mod verdicts;
