@@ -143,7 +143,8 @@ impl Scheduler {
         let repeated_starts = self.repeated_starts(view, &job, &allocations, now);
         let due_ids = due.ids();
         let waiting = waiting_evaluations(view, &due.key, &due_ids);
-        let deployment::DeploymentState { mut current, mut update } = deployment::current_state(view, &job, &allocations, now);
+        let deployment::DeploymentState { mut current, mut update } =
+            deployment::current_state(view, &job, &allocations, self.leads_since, now);
         let new_id = deployment::id_for(seed, due.primary.id);
         let mut staged = staging::step(view, &job, &allocations, current.as_ref(), new_id, now);
         if let Some((current, failure)) = current.as_mut().zip(staged.as_mut().and_then(|step| step.failure.take())) {

@@ -35,7 +35,13 @@ pub struct DeploymentState {
 }
 
 /// Brings the latest deployment of a running job up to date.
-pub fn current_state(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocation>], now: Timestamp) -> DeploymentState {
+pub fn current_state(
+    view: &dyn StateView,
+    job: &Job,
+    allocations: &[Arc<Allocation>],
+    leads_since: Option<Timestamp>,
+    now: Timestamp,
+) -> DeploymentState {
     let Some(latest) = view.latest_deployment(&job.key) else {
         return DeploymentState::default();
     };
@@ -60,7 +66,7 @@ pub fn current_state(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocat
         DeploymentStatus::Running => steps::failure(view, &latest, job)
             .or_else(|| node_steps::failure(view, &latest, job, allocations))
             .or_else(|| downloads::failure(view, &latest, allocations))
-            .or_else(|| match verdict(view, &latest, job, allocations, now) {
+            .or_else(|| match verdict(view, &latest, job, allocations, leads_since, now) {
                 Verdict::GoOn => None,
                 Verdict::Promote(groups) => Some(promotion(&latest, groups)),
                 Verdict::FailOnLateNode => Some(ended(&latest, DeploymentStatus::Failed, description::UNHEALTHY)),
@@ -114,7 +120,14 @@ enum Verdict {
     FailOnLateNode,
 }
 
-fn verdict(view: &dyn StateView, deployment: &Deployment, job: &Job, allocations: &[Arc<Allocation>], now: Timestamp) -> Verdict {
+fn verdict(
+    view: &dyn StateView,
+    deployment: &Deployment,
+    job: &Job,
+    allocations: &[Arc<Allocation>],
+    leads_since: Option<Timestamp>,
+    now: Timestamp,
+) -> Verdict {
     let is_hopeless = |row: &Arc<Allocation>| {
         row.deployment == Some(deployment.id) && row.health() == Some(false) && fails_deployment(deployment, job, allocations, row, now)
     };
@@ -127,7 +140,7 @@ fn verdict(view: &dyn StateView, deployment: &Deployment, job: &Job, allocations
     if allocations.iter().any(is_hopeless) || allocations.iter().any(goes_back) {
         return Verdict::Fail(description::UNHEALTHY);
     }
-    if deadlines(view, deployment, allocations).any(|deadline| deadline <= now) {
+    if deadlines(view, deployment, allocations, leads_since).any(|deadline| deadline <= now) {
         return Verdict::Fail(description::NO_PROGRESS);
     }
     let not_started = steps::not_started(view, job);
@@ -183,6 +196,7 @@ fn deadlines<'a>(
     view: &'a dyn StateView,
     deployment: &'a Deployment,
     allocations: &'a [Arc<Allocation>],
+    leads_since: Option<Timestamp>,
 ) -> impl Iterator<Item = Timestamp> + 'a {
     let after_downloads = downloads::extend_deadline(view, deployment, allocations, Timestamp::default());
     deployment.groups.iter().filter_map(move |(name, group)| {
@@ -190,8 +204,13 @@ fn deadlines<'a>(
         let due = deadline(view, deployment, allocations, name, group)?.max(earliest);
         let due = node_steps::extend_deadline(view, deployment, due)?;
         let due = allow_for_suspensions(allocations, name, group, due)?;
-        allow_for_absent_nodes(view, deployment, allocations, name, group, due)
+        allow_for_absent_nodes(view, deployment, allocations, name, group, allow_for_new_leader(leads_since, group, due))
     })
+}
+
+/// Nothing is placed or reported without a leader. So under a new one, a group without failures gets a full progress deadline.
+fn allow_for_new_leader(leads_since: Option<Timestamp>, group: &DeploymentGroup, due: Timestamp) -> Timestamp {
+    leads_since.filter(|_| group.unhealthy == 0).map_or(due, |since| due.max(since + group.progress_deadline))
 }
 
 /// No progress is due while the lease of a volume suspends an instance. Afterwards its group gets a full progress deadline.
@@ -284,7 +303,7 @@ pub fn next_deadline(view: &dyn StateView, deployment: &Deployment, now: Timesta
     if earliest > now {
         return Some(earliest);
     }
-    deadlines(view, deployment, &view.allocations_of_job(&deployment.job.key)).min()
+    deadlines(view, deployment, &view.allocations_of_job(&deployment.job.key), None).min()
 }
 
 /// Whether a canary has been healthy, and does not work now. Its promotion would stop an instance that does.

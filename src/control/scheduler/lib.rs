@@ -121,11 +121,18 @@ pub struct Scheduler {
     observed: bool,
     /// See [`Self::for_forecast`].
     is_forecast: bool,
+    /// When its server became the leader.
+    leads_since: Option<Timestamp>,
 }
 
 impl Scheduler {
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The scheduler of a server that has just become the leader.
+    pub fn of_new_leader(now: Timestamp) -> Self {
+        Self { leads_since: Some(now), ..Self::default() }
     }
 
     /// A scheduler whose plans show where all moving instances will go, also those that still wait for their turn.

@@ -268,7 +268,7 @@ impl MoveOrder {
 pub fn staying_instances(view: &dyn StateView, job: &Job, now: Timestamp) -> BTreeMap<AllocId, Stay> {
     let (_, allocations) = steps::to_reconcile(view, job);
     let displaced = volumes::displaced(view, &allocations);
-    let is_being_deployed = deployment::current_state(view, job, &allocations, now).current.is_some();
+    let is_being_deployed = deployment::current_state(view, job, &allocations, None, now).current.is_some();
     Moves { view, job, allocations: &allocations, displaced: &displaced, is_being_deployed, now }.order().reasons
 }
 

@@ -7,7 +7,7 @@ use super::reschedule::{self, RescheduleDecision};
 use super::{Comparison, Context};
 use crate::tied::is_tied;
 use crate::view::StateView;
-use pannier_model::{AllocClientStatus, Allocation, Node, NodeStatus, StopReason, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, Node, NodeId, NodeStatus, StopReason, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,10 +70,22 @@ fn failed(context: &Context<'_>, group: &TaskGroup, allocation: &Allocation, com
     }
     let reschedule_decision = reschedule::reschedule_decision(allocation, &group.reschedule, context.now);
     let its_time_has_come = allocation.history.follow_up_eval.is_some_and(|eval| context.due.contains(&eval));
-    if its_time_has_come && reschedule_decision != RescheduleDecision::Never {
+    if (its_time_has_come || returned_node(context, allocation).is_some()) && reschedule_decision != RescheduleDecision::Never {
         return AllocationState::Failed(RescheduleDecision::Now);
     }
     AllocationState::Failed(reschedule_decision)
+}
+
+/// The node on which the instance has run until that was lost, if no replacement could start, and the node has returned since. The
+/// failures say nothing about that node, so the instance goes back there without its delay.
+pub fn returned_node(context: &Context<'_>, failed: &Allocation) -> Option<NodeId> {
+    failed.failed_start()?;
+    let mut earlier = context.view.allocation(failed.history.previous?)?;
+    while earlier.failed_start().is_some() {
+        earlier = context.view.allocation(earlier.history.previous?)?;
+    }
+    let node = context.node(earlier.node_id).filter(|_| earlier.client_status == AllocClientStatus::Lost)?;
+    (node.is_placeable() && node.status_updated_at > failed.modify_time).then_some(node.id)
 }
 
 fn running(context: &Context<'_>, group: &TaskGroup, allocation: &Allocation, node: Option<&Node>) -> AllocationState {

@@ -182,7 +182,8 @@ impl Replacements<'_, '_> {
         penalised.dedup();
         let index = names.take_or_next(allocation.index, self.group.count);
         let predecessor_action = PredecessorAction::StopWhenPlaced;
-        Instance { previous: Some(Arc::clone(allocation)), predecessor_action, reschedules, penalised, ..Instance::new(index) }
+        let planned = allocation_state::returned_node(self.context, allocation);
+        Instance { previous: Some(Arc::clone(allocation)), predecessor_action, reschedules, penalised, planned, ..Instance::new(index) }
     }
 
     /// The older specification for the replacement of `allocation`, if the newest must wait.

@@ -27,7 +27,6 @@ use tracing::{debug, warn};
 
 pub(super) use self::early_plans::EarlyPlans;
 use self::early_plans::{EarlyPlan, PlanRequest};
-use self::entries::Limits;
 use self::plan_pipeline::{PlanPipeline, Proposal, Step};
 pub(super) use self::small_jobs::adds_small_jobs;
 use super::Server;
@@ -73,7 +72,7 @@ impl Controller for Scheduler {
     fn new(server: &Server) -> Self {
         let feed = server.store().subscribe();
         let state = server.store().load();
-        let pipeline = PlanPipeline::new(&state, Limits::default());
+        let pipeline = PlanPipeline::of_new_leader(&state, Timestamp::now());
         let backoff = Backoff::new(Duration::from_millis(5), Duration::from_secs(1));
         Self { feed, state, pipeline, backoff, commits: FuturesUnordered::new(), plan_requests: server.early_plans.open(), is_idle: false }
     }

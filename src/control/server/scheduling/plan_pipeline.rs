@@ -105,6 +105,10 @@ fn is_whole(state: &State, plan: &Plan) -> bool {
 }
 
 impl PlanPipeline {
+    pub fn of_new_leader(state: &State, now: Timestamp) -> Self {
+        Self { scheduler: Scheduler::of_new_leader(now), ..Self::new(state, Limits::default()) }
+    }
+
     pub fn new(state: &State, limits: Limits) -> Self {
         let pending = Pending::from_state(state);
         Self {

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use pannier_model::{AllocClientStatus, Allocation, EvalId, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, JobStatus, JobType};
 use pannier_state::{Change, State};
 
-/// Whether the evaluation waits for the end of `lost_after`, or for the time at which a run is rescheduled.
+/// Whether the evaluation waits for the end of `lost_after`, or for the time at which a failed allocation is rescheduled.
 pub(super) fn is_for_allocations(evaluation: &Evaluation) -> bool {
-    let is_retry_of_run = evaluation.trigger == EvalTrigger::AllocFailure && evaluation.job_type.is_batch();
     let is_timer = evaluation.status == EvalStatus::Pending && evaluation.wait_until.is_some();
-    is_timer && (is_retry_of_run || evaluation.trigger == EvalTrigger::MaxDisconnectTimeout)
+    is_timer && matches!(evaluation.trigger, EvalTrigger::AllocFailure | EvalTrigger::MaxDisconnectTimeout)
 }
 
 /// The job whose timers may be obsolete after this change.
@@ -53,11 +52,24 @@ pub(super) fn obsolete(state: &State, key: &JobKey) -> Vec<EvalId> {
             for_retry.extend(row.history.follow_up_eval);
         }
     }
+    let overtaken = of_replaced_allocations(state, key);
     let is_awaited = |timer: &Evaluation| match timer.trigger {
         EvalTrigger::MaxDisconnectTimeout => for_return.contains(&timer.id),
-        _ => for_retry.contains(&timer.id),
+        _ if job.job_type.is_batch() => for_retry.contains(&timer.id),
+        _ => !overtaken.contains(&timer.id),
     };
     timers.into_iter().filter(|timer| !is_awaited(timer)).map(|timer| timer.id).collect()
+}
+
+/// The timers whose allocations were all replaced before their time.
+fn of_replaced_allocations(state: &State, key: &JobKey) -> BTreeSet<EvalId> {
+    let mut are_replaced = BTreeMap::new();
+    for row in state.allocations_of_job(key) {
+        if let Some(timer) = row.history.follow_up_eval {
+            *are_replaced.entry(timer).or_insert(true) &= row.history.next.is_some();
+        }
+    }
+    are_replaced.into_iter().filter(|(_, are_all)| *are_all).map(|(timer, _)| timer).collect()
 }
 
 fn may_be_retried(job: &Job, row: &Allocation) -> bool {

@@ -18,6 +18,8 @@ pub struct HealthWatcher {
     deployment: DeploymentId,
     observation: Observation,
     deadline: Timestamp,
+    /// Tasks that work at the deadline may complete their `min_healthy_time`.
+    outlasts_deadline: bool,
     /// A server that ends by itself after this time is unhealthy. `None` for other groups.
     must_run_from: Option<Timestamp>,
     verdict: Option<bool>,
@@ -45,12 +47,19 @@ impl HealthWatcher {
             deployment,
             observation,
             deadline: now + observation.healthy_deadline,
+            outlasts_deadline: false,
             must_run_from: group.is_server().then_some(now),
             verdict: None,
             may_recover: false,
             crashes: CrashCounter::default(),
             check_fails_since: None,
         }
+    }
+
+    /// Judges new values of variables. The result is not reported, so it has no real deployment. Only a task that does not work counts
+    /// against a value: one that has recovered shortly before the deadline had failed for another cause.
+    pub fn of_settings(group: &TaskGroup, now: Timestamp) -> Self {
+        Self { outlasts_deadline: true, ..Self::starting_at(DeploymentId(0), group, now) }
     }
 
     pub fn deployment(&self) -> DeploymentId {
@@ -138,15 +147,16 @@ impl HealthWatcher {
             self.deadline = self.deadline.max(continued_at + self.observation.healthy_deadline);
             healthy_at = healthy_at.map(|at| at.max(continued_at + self.observation.min_healthy_time));
         }
-        if healthy_at.is_some_and(|at| now >= at && at <= self.deadline) {
+        let deadline = healthy_at.filter(|_| self.outlasts_deadline).map_or(self.deadline, |at| at.max(self.deadline));
+        if healthy_at.is_some_and(|at| now >= at && at <= deadline) {
             self.verdict = Some(true);
             return None;
         }
-        if now >= self.deadline {
+        if now >= deadline {
             self.verdict = Some(false);
             return None;
         }
-        Some(healthy_at.map_or(self.deadline, |at| at.min(self.deadline)))
+        Some(healthy_at.map_or(deadline, |at| at.min(deadline)))
     }
 }
 

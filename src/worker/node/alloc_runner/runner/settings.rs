@@ -13,7 +13,7 @@ use crate::offline::offline_cache::{GivenUp, Instance, Terms};
 use crate::offline::offline_revert::has_auto_revert;
 use crate::task_runner::{RestartReason, TaskInput};
 use pannier_model::settings::SettingsStatus;
-use pannier_model::{DeploymentId, StopReason, TaskGroup, Text, event_kind};
+use pannier_model::{StopReason, TaskGroup, Text, event_kind};
 use pannier_rpc::restart_turn::{GIVEN_UP_DETAIL, REASON_DETAIL};
 use pannier_runtime::driver::LaunchEvent;
 use pannier_util::clock::Timestamp;
@@ -177,8 +177,7 @@ impl AllocRunner {
         if update.min_healthy_time.is_zero() {
             update.min_healthy_time = DEFAULT_OBSERVATION.min(update.healthy_deadline / 2);
         }
-        // The result is not reported, so it needs no real deployment.
-        let watcher = HealthWatcher::starting_at(DeploymentId(0), &group, self.clock.now());
+        let watcher = HealthWatcher::of_settings(&group, self.clock.now());
         let failing = self.tasks.slots.iter().filter(|(_, slot)| slot.machine.state().is_retrying());
         let earlier_failures = failing.map(|(name, slot)| (name.clone(), slot.machine.state().restarts)).collect();
         Some(Trial { generation, watcher, earlier_failures, due: None })
