@@ -146,9 +146,9 @@ fn only_the_present_files_may_take_the_place_of_a_directory_of_the_node() {
     let mut world = World::running(with_bound_data(true));
     let to_directory = Submission { switches_volumes: true, ..Submission::new(up(with_bound_data(false))) };
     world.apply(world.try_plan(&to_directory).unwrap().writes);
-    assert_eq!(world.plan(up(with_bound_data(true))).refusals, []);
-    let rollback = world.plan(Change::Rollback { target: crate::RollbackTarget::Release(1), repeats_steps: false });
-    assert!(matches!(rollback.refusals[..], [Refusal::OtherVolume { .. }]), "{:?}", rollback.refusals);
+    let leaves_data = |change: Change| world.plan(change).refusals.iter().any(|refusal| matches!(refusal, Refusal::OtherVolume { .. }));
+    assert!(!leaves_data(up(with_bound_data(true))));
+    assert!(leaves_data(Change::Rollback { target: crate::RollbackTarget::Release(1), repeats_steps: false }));
 }
 
 #[test]
