@@ -271,10 +271,11 @@ fn a_node_is_drained_kept_empty_and_taken_into_use_again() {
     let node = agent.get(&format!("/v1/node/{id}"));
     assert_eq!((&node["Drain"], &node["SchedulingEligibility"]), (&json!(false), &json!("ineligible")));
 
-    // The pending allocations are placed when the node is eligible again.
+    // The pending allocations are placed when the node is eligible again. Work that allows no rescheduling is not repeated.
     agent.cli_ok(&["node", "eligibility", "-enable", "-self"]);
     agent.wait_count("web", "running", 2);
-    agent.wait_count("work", "running", 1);
+    agent.wait_count("work", "failed", 1);
+    assert_eq!(agent.count("work", "running"), 0);
 
     // A purged node that still runs registers again, and its jobs return.
     agent.cli_ok(&["node", "purge", &id]);
