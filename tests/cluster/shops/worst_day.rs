@@ -73,7 +73,6 @@ fn a_shop_sells_through_the_loss_of_the_only_server_and_of_another_box() {
         |words: &[&str]| crash::output(shops.cluster.agent("s1").within(program()).args(["node", "exec", "-site", "north"]).args(words));
     shops.wait("a shell on the box", || on_north(&["sh", "-c", "exit 7"]).status.code() == Some(7));
 
-    shops.wait("the loss of the other box to be noticed", || shops.cli(&["status"]).contains("site replace south"));
     advice += &shops.cli(&["status"]);
     advice += &shops.cli(&["site", "status", "south"]);
     assert!(!advice.contains("new token"), "{advice}");

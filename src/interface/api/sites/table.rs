@@ -321,6 +321,14 @@ fn problem_of_box(site: &str, node: &Node, state: BoxState, is_connected: bool) 
             let problem = node.attributes.get(DISK_PROBLEM)?;
             (format!("on the box {}, {problem}", node.name), format!("pannier node status {}", node.id.short()))
         }
+        BoxState::Offline if node.is_awaited() => {
+            let message = format!(
+                "the box {} has not joined since the recovery; if it is lost, run `pannier site replace {}`",
+                node.name,
+                quoted(site)
+            );
+            (message, format!("pannier node status {}", node.id.short()))
+        }
         BoxState::Offline => (format!("the box {} is offline", node.name), format!("pannier node status {}", node.id.short())),
         BoxState::Revoked => (format!("the box {} is revoked", node.name), format!("pannier site replace {}", quoted(site))),
         BoxState::WaitingForData => {
