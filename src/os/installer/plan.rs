@@ -32,7 +32,8 @@ pub const FIRST_START_DIGEST: &str = "/etc/pannier.d/first-start.sha256";
 pub const DEFAULT_BIN_DIR: &str = "/usr/local/bin";
 const COMPLETIONS: &str = "/usr/local/share";
 /// The agent's entries in its data directory. The directory may contain other files, too.
-const DATA: [&str; 8] = ["server", "client", "alloc", "reserve", "api.sock", "version", "local-users-restricted", DATA_DIR_ID];
+const DATA: [&str; 9] =
+    ["server", "client", "alloc", "reserve", "api.sock", "version", "local-users-restricted", "ignored-settings", DATA_DIR_ID];
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {

@@ -75,6 +75,15 @@ fn follow_first_fleet(site: &Site) {
     assert!(!guide.has_more_blocks());
 }
 
+/// Kills the agent, and removes all that `pannier install` and the agent have written.
+fn replace_by_new_machine(server: Terminal<'_>) {
+    server.run("kill -KILL $(cat /run/agent.pid)");
+    assert!(comes_true(|| server.try_run("grep -x ended /run/status").0));
+    server.run("rm /run/status /run/notify");
+    server.run("find /etc/systemd/system -path '*/pannier.service*' -delete");
+    server.run("find /var/lib/pannier /etc/pannier.d -mindepth 1 ! -name site.hcl -delete");
+}
+
 fn follow_sites(site: &Site) {
     let machines = site.machines();
     let server = machines[0].1;
@@ -110,7 +119,7 @@ fn follow_sites(site: &Site) {
     let token = output.split_whitespace().find(|word| word.starts_with("pannier-join.")).expect("a join token");
     guide.shows(&output.replace(token, "TOKEN").replace(&server.0.ip, "10.0.0.1"), "from the backup of");
 
-    server.run("pannier uninstall -purge");
+    replace_by_new_machine(server);
     server.write("password.txt", "BACKUP_PASSWORD");
     guide.substitute("s3://", "http://10.77.0.4:9000/");
     guide.substitute("pannier install", "pannier install -subnet 10.77.0.0/24");

@@ -14,7 +14,9 @@ if sys.argv[1] == "restart" and os.fork() == 0:
     unit = pathlib.Path("/etc/systemd/system/pannier.service").read_text()
     command = unit.split("\nExecStart=")[1].splitlines()[0]
     environment = {"PATH": os.environ["PATH"], "NOTIFY_SOCKET": "/run/notify"}
-    subprocess.Popen(["sh", "-c", f". /etc/pannier.d/first-start; {command}; echo ended >{STATUS}"], cwd="/", env=environment)
+    agent = f"(read -r pid _ </proc/self/stat; echo $pid >/run/agent.pid; exec {command})"
+    first_start = "[ ! -e /etc/pannier.d/first-start ] || . /etc/pannier.d/first-start"
+    subprocess.Popen(["sh", "-c", f"{first_start}; {agent}; echo ended >{STATUS}"], cwd="/", env=environment)
     while True:
         STATUS.write_text(notifications.recv(1000).decode().partition("STATUS=")[2])
 elif sys.argv[1] == "show":
