@@ -210,7 +210,10 @@ fn deadlines<'a>(
 
 /// Nothing is placed or reported without a leader. So under a new one, a group without failures gets a full progress deadline.
 fn allow_for_new_leader(leads_since: Option<Timestamp>, group: &DeploymentGroup, due: Timestamp) -> Timestamp {
-    leads_since.filter(|_| group.unhealthy == 0).map_or(due, |since| due.max(since + group.progress_deadline))
+    match leads_since {
+        Some(since) if group.unhealthy == 0 => due.max(since + group.progress_deadline),
+        _ => due,
+    }
 }
 
 /// No progress is due while the lease of a volume suspends an instance. Afterwards its group gets a full progress deadline.

@@ -84,7 +84,10 @@ pub fn returned_node(context: &Context<'_>, failed: &Allocation) -> Option<NodeI
     while earlier.failed_start().is_some() {
         earlier = context.view.allocation(earlier.history.previous?)?;
     }
-    let node = context.node(earlier.node_id).filter(|_| earlier.client_status == AllocClientStatus::Lost)?;
+    if earlier.client_status != AllocClientStatus::Lost {
+        return None;
+    }
+    let node = context.node(earlier.node_id)?;
     (node.is_placeable() && node.status_updated_at > failed.modify_time).then_some(node.id)
 }
 
