@@ -3,6 +3,9 @@
 //! A node asks the leader, which watches the original's heartbeats. A server looks for itself at the addresses that it is known by. Both
 //! happen after each boot before anything starts, and again later if the cluster was out of reach. A clone stays refused until the
 //! operator decides: otherwise it would take over with outdated data at the original's next reboot.
+//!
+//! A clone that reaches no leader starts what may start without servers, and stops that at its first contact. The clone of a cluster's only
+//! server is recognized only if it reaches the original at its boot.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};

@@ -2,6 +2,10 @@
 //!
 //! While a suitable node has not failed its last start of the work, a failed start is repeated on such a node, and a node with three
 //! failed starts in a row gets none of the work for ten minutes.
+//!
+//! A start has failed if the allocation failed before any of its tasks ran. The same work is a group in one version of a periodic or
+//! parameterized job, the runs of a batch with the same image and resources, or single runs with the same image and program. Each batch and
+//! each retry begins anew. Jobs with steps, `same_node`, distinct nodes, required neighbours or managed volumes are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

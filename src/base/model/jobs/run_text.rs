@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Job, Task, Text};
 
-/// The shells that take a script after `-c`, and expand `${NAME}` in it. The manual lists them.
+/// The shells that take a script after `-c`, and expand `${NAME}` in it.
 const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
 
 /// What the caller of a run wants to pass unchanged.

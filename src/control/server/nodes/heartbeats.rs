@@ -8,6 +8,9 @@ use tokio::time::Instant;
 use pannier_model::{Node, NodeId, metered_link};
 
 /// Heartbeat settings. The names are Nomad's.
+///
+/// With the defaults, a node sends a heartbeat every second, and is down after 20 s; with 1,000 nodes after 30 s. After an election, nodes
+/// have 13 s before they are suspect, and a minute before they are down.
 #[derive(Clone, Debug)]
 pub struct HeartbeatConfig {
     pub min_heartbeat_ttl: Duration,

@@ -19,6 +19,10 @@ use pannier_client::Address;
 pub enum ContextCommand {
     Add(AddArgs),
     /// Send later commands to this cluster; `none` chooses no context
+    ///
+    /// -address, `PANNIER_CONTEXT` and an address in the environment take precedence, in this order. `PANNIER_NAMESPACE` overrides the
+    /// context's namespace, and a `PANNIER_TOKEN` that differs from the context's is an error. Beside an address in the environment, both
+    /// belong to that address.
     #[command(after_help = "Examples:\n  pannier context use staging\n  PANNIER_CONTEXT=production pannier status")]
     Use(Name),
     /// List the contexts

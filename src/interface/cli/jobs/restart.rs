@@ -41,8 +41,16 @@ enum OnError {
 /// without this command. Holds, stages and windows apply.
 ///
 /// With -site or -node, no hold, stage or window applies. The restart still waits for replicas that are starting or have failed.
+///
+/// A job has one restart at a time. A new one replaces a restart that has halted or that it covers, and is merged with one that differs
+/// only in its groups. Any other is refused.
 #[derive(Args)]
 #[command(after_help = "\
+Exit codes:
+  0  the restart is complete, or was accepted with -detach
+  1  it has halted at a failed instance
+  2  it waits for a stage, a window, a hold or a missing node, or has gone on after a failure
+
 Examples:
   pannier job restart web
   pannier job restart -group api -batch-size 5 -batch-wait 10s web

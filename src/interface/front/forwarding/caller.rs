@@ -23,6 +23,7 @@ pub struct ForwardedCaller {
     proof: Proof,
     pub source: Option<IpAddr>,
     /// The first server cannot reach the leader, so the receiver may forward the request once more.
+    /// Such a server does not know new tokens, or the logs and files of new allocations.
     #[serde(default)]
     pub is_detour: bool,
     /// Narrows [`Proof::LoopbackUser`]. It is no proof of its own, because leaders before 0.18 would refuse all requests of such users.

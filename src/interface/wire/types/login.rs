@@ -43,49 +43,67 @@ pub struct AclAuthMethod {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclAuthMethodConfig {
+    /// Only for JWT, instead of discovery: public keys or certificates in PEM.
     #[serde(rename = "JWTValidationPubKeys", deserialize_with = "null_as_default")]
     pub jwt_validation_pub_keys: Vec<String>,
+    /// Only for JWT, instead of discovery: the address of the keys.
     #[serde(rename = "JWKSURL", deserialize_with = "null_as_default")]
     pub jwks_url: String,
+    /// The CA certificates for `JWKSURL`, in PEM.
     #[serde(rename = "JWKSCACert", deserialize_with = "null_as_default")]
     pub jwks_ca_cert: String,
+    /// The provider's issuer. A slash at the end makes no difference.
     #[serde(rename = "OIDCDiscoveryURL", deserialize_with = "null_as_default")]
     pub oidc_discovery_url: String,
+    /// CA certificates in PEM, which replace the machine's for this provider.
     #[serde(deserialize_with = "null_as_default")]
     pub discovery_ca_pem: Vec<String>,
+    /// The id of the client at the provider.
     #[serde(rename = "OIDCClientID", deserialize_with = "null_as_default")]
     pub oidc_client_id: String,
-    /// It reads back as `redacted`.
+    /// Empty for a public client. It reads back as `redacted`, and an update with that text keeps it.
     #[serde(rename = "OIDCClientSecret", deserialize_with = "null_as_default")]
     pub oidc_client_secret: String,
+    /// Authenticates the client with a signed token instead of its secret.
     #[serde(rename = "OIDCClientAssertion")]
     pub oidc_client_assertion: Option<OidcClientAssertion>,
     /// Every login uses PKCE, whatever this is.
     #[serde(rename = "OIDCEnablePKCE")]
     pub oidc_enable_pkce: bool,
+    /// Do not ask the userinfo endpoint for the claims that the ID token lacks.
     #[serde(rename = "OIDCDisableUserInfo")]
     pub oidc_disable_user_info: bool,
+    /// The scopes besides `openid`.
     #[serde(rename = "OIDCScopes", deserialize_with = "null_as_default")]
     pub oidc_scopes: Vec<String>,
+    /// Where the browser may return to. On loopback, any port is allowed.
     #[serde(rename = "AllowedRedirectURIs", deserialize_with = "null_as_default")]
     pub allowed_redirect_uris: Vec<String>,
+    /// `aud` must have one of these. With OIDC, it must also have the client's id.
     #[serde(deserialize_with = "null_as_default")]
     pub bound_audiences: Vec<String>,
+    /// `iss` must be one of these. Empty: the issuer from discovery, or else any.
     #[serde(deserialize_with = "null_as_default")]
     pub bound_issuer: Vec<String>,
+    /// Empty: all of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and `EdDSA`.
     #[serde(deserialize_with = "null_as_default")]
     pub signing_algs: Vec<String>,
+    /// More tolerance for `exp`. A token without `exp` is refused.
     #[serde(deserialize_with = "duration::nonzero_text")]
     pub expiration_leeway: String,
+    /// More tolerance for `nbf` and `iat`.
     #[serde(deserialize_with = "duration::nonzero_text")]
     pub not_before_leeway: String,
-    /// One minute if it is 0, and none if it is negative.
+    /// The tolerance for `exp`, `nbf` and `iat`. One minute if it is 0, and none if it is negative.
     #[serde(deserialize_with = "duration::nonzero_text")]
     pub clock_skew_leeway: String,
+    /// `{"CLAIM": "NAME"}` maps a string, number or boolean to `value.NAME`. A claim that begins with `/` is a JSON pointer.
     #[serde(deserialize_with = "null_as_default")]
     pub claim_mappings: BTreeMap<String, String>,
+    /// The same for lists, as `list.NAME`.
     #[serde(deserialize_with = "null_as_default")]
     pub list_claim_mappings: BTreeMap<String, String>,
+    /// The leader logs the claims of each login, and why logins fail.
     pub verbose_logging: bool,
 }
 
@@ -94,14 +112,17 @@ pub struct AclAuthMethodConfig {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OidcClientAssertion {
+    /// Empty: the issuer.
     #[serde(deserialize_with = "null_as_default")]
     pub audience: Vec<String>,
     /// `private_key` or `client_secret`.
     #[serde(deserialize_with = "null_as_default")]
     pub key_source: String,
+    /// RS256, RS384 or RS512 for `private_key`; HS256, HS384 or HS512 for `client_secret`.
     #[serde(deserialize_with = "null_as_default")]
     pub key_algorithm: String,
     pub private_key: Option<OidcClientAssertionKey>,
+    /// Further headers of the signed token.
     #[serde(deserialize_with = "null_as_default")]
     pub extra_headers: BTreeMap<String, String>,
 }

@@ -39,16 +39,16 @@ pub struct RunRequest {
     pub secrets: BTreeMap<String, RunSecret>,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub volumes: Vec<RunVolume>,
-    /// How long the command may run, such as `"10m"`. Empty: no limit.
+    /// How long the command may run, such as `"10m"`. It then gets SIGTERM, and 5 seconds to end. Empty: no limit.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub timeout: String,
-    /// How often a failed run is repeated.
+    /// How often a failed run is repeated, each time after 5 seconds.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub retries: u32,
     /// If it is not empty, an exit with another code is final.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub retry_exit_codes: Vec<u32>,
-    /// A parameterized job. It takes the place of all fields above.
+    /// A parameterized job. It takes the place of all fields above; its `restart` and `reschedule` blocks decide about retries.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub job: String,
     /// Only with `Job`.
@@ -60,10 +60,10 @@ pub struct RunRequest {
     /// Passes `Command`, `Env` and `Meta` as they are, without replacing any `${NAME}`. A batch always does that.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub literal: bool,
-    /// The standard input, of at most 64 KiB.
+    /// The standard input of the main tasks, of at most 64 KiB. Not with `tty` or a virtual machine.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub stdin: String,
-    /// For each file name, the `ID` from `PUT /v1/inputs`.
+    /// For each file name, the `ID` from `PUT /v1/inputs`. Each allocation has its own copy, which counts for its `ephemeral_disk`.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub inputs: BTreeMap<String, String>,
     /// For each directory name, the `ID` of a tar archive from `PUT /v1/inputs`.
@@ -73,6 +73,7 @@ pub struct RunRequest {
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub priority: i64,
     /// No run starts if an earlier one had this token. Outside of a batch, it needs `Job`.
+    /// Tokens belong to the job or, for images, to the namespace. Outside of a batch, one is known only until its run is collected.
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "is_default")]
     pub idempotency_token: String,
     /// If it is set, it must be the namespace of the query.
@@ -167,7 +168,7 @@ pub struct Run {
     /// Of all tasks together. `null` if it was not measured.
     #[serde(rename = "CPUSeconds")]
     pub cpu_seconds: Option<f64>,
-    /// The highest peak of a task, rounded up. `null` if it was not measured.
+    /// The highest peak of a task, with cached files, rounded up. `null` if it was not measured.
     #[serde(rename = "PeakMemoryMB")]
     pub peak_memory_mb: Option<u64>,
     /// Why it did not succeed: `exit-code`, `signal`, `timed-out`, `out-of-memory`, `start-failed`, `node-lost`, `dependency-failed`,

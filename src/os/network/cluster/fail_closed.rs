@@ -4,6 +4,9 @@
 //! packets for the range that have no mark. They get no answer, so open connections continue when the table is back.
 //!
 //! Any mark counts, and the table marks only packets without one. So the operator's own routing by marks works as before.
+//!
+//! Without the table, packets therefore still pass if another firewall marks them, or if an earlier routing rule leads to the main table,
+//! as that of `wg-quick` does. The node's own address is then open to the network, too.
 
 use std::io;
 

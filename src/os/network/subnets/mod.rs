@@ -1,5 +1,8 @@
 //! Subnets of named networks. A member has an address of each subnet beside its own one. Its namespace translates between them, so packets
 //! between allocations carry only addresses that the node has assigned, and two networks may have the same subnet.
+//!
+//! The default route and connections to the node keep the first address. So a published UDP port does not reach a server that listens only
+//! at the second one.
 
 mod conflicts;
 mod node_routes;

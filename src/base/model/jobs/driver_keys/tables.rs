@@ -64,7 +64,7 @@ const ISOLATED: &[Key] = &[
 ];
 
 const QEMU: &[Key] = &[
-    key("image_path", Text, "Disk image: a path in the task's directory, or in a directory that the node allows."),
+    key("image_path", Text, "Disk image in the task's directory or one that the node allows. An existing `boot_disk` needs none."),
     key("accelerator", Text, "`kvm` or `tcg`; by default `kvm` if the node supports it."),
     key("args", Texts, "Additional arguments for QEMU."),
     key("boot_disk", Text, "System disk as a file in a volume. It is copied from `image_path` once, and outlives updates."),
@@ -74,7 +74,7 @@ const QEMU: &[Key] = &[
     key("disk", Blocks(DISK), "Further disk as a file in a volume. It is created once, and outlives updates."),
     key("disk_size", Text, "Size of `boot_disk`, such as `20GiB`. It can only grow."),
     key("disks", Texts, "Additional disk images, such as files in the group's volumes. The guest writes to them."),
-    key("drive_interface", Text, "Interface of the disk: `ide`, `virtio`, `scsi`, ..."),
+    key("drive_interface", Text, "Interface of the disk: `ide` (the default, except on ARM and in a `microvm`), `virtio`, `scsi`, ..."),
     key("emulator", Text, "Emulator to run; by default `qemu-system-x86_64`, or `qemu-system-aarch64` on ARM."),
     key("firmware", Text, "Firmware of the machine, such as `/usr/share/ovmf/OVMF.fd` for UEFI."),
     key("graceful_shutdown", Bool, "Ask the guest to shut down before the machine is stopped."),
@@ -276,13 +276,13 @@ const NETWORK: &[Key] = &[
     key("name", Text, "Name of the network in the job's namespace."),
     key("address", Text, "IPv4 address under which the other members reach the container."),
     key("aliases", Texts, "Aliases of the group that only the networks which list them know."),
-    key("subnet", Text, "IPv4 subnet in which each member has an address."),
+    key("subnet", Text, "IPv4 subnet in which each member has a second address. It must not overlap pannier's own networks."),
     key("gateway", Text, "Address of the node in the subnet; by default the first one."),
     key("ip_range", Text, "Part of the subnet for the members without an `address`."),
     key("node_route", Bool, "The node reaches the container's address in the subnet. It needs the permission for the node's network."),
-    key("ipv6_subnet", Text, "IPv6 subnet for the members on the node's bridge."),
+    key("ipv6_subnet", Text, "IPv6 subnet for the members on the node's bridge, but not in the cluster network."),
     key("ipv6_address", Text, "Fixed address in `ipv6_subnet`."),
-    key("mac_address", Text, "MAC address of the container's interface."),
+    key("mac_address", Text, "MAC address of the container's interface. It must be unique on the node."),
     key("internal", Bool, "The network gives no access to the outside."),
     key("public_only", Bool, "Outside of its networks, the container reaches only public IPv4 addresses."),
 ];
