@@ -1,6 +1,9 @@
 # Postgres on three machines, with Patroni. The loss of a machine loses no confirmed transaction. The name `postgres.service.consul` leads
 # to the primary. See `pannier docs standby`.
 #
+# After the death of the primary, another one accepts writes within about 30 seconds. When the primary's node is drained, the name has no
+# address for about 15 seconds. A new password in the variable is applied to the database without a restart.
+#
 # Each node needs the packages patroni, python3-consul and postgresql, and `ports { consul = 8500 }` in its configuration.
 #
 #   pannier var put nomad/jobs/patroni password=... replication_password=...

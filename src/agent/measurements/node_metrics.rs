@@ -1,4 +1,7 @@
 //! The metrics of a node, with the names that dashboards for Nomad use.
+//!
+//! `nomad_client_allocs_*` has no series for runs of images or batches. Its gauges are for running allocations. Its counters `_restart`,
+//! `_oom_killed`, `_failed` and `_complete` stay until the node removes the allocation.
 
 use pannier_model::{AllocClientStatus, Allocation, Job, MebiBytes, Node, ResourceRequest, TaskRunState};
 use pannier_node::NodeHandle;

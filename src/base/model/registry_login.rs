@@ -1,4 +1,7 @@
 //! The credentials for a registry that the cluster keeps. Each is a variable below `nomad/`, which no task can read.
+//!
+//! The logins of the job's namespace come before those of the cluster, and within each, the longest matching path comes first. An image
+//! whose name begins with `${...}` counts for every registry.
 
 use serde::{Deserialize, Serialize};
 

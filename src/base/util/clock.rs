@@ -1,4 +1,9 @@
 //! The wall clock as a value. Decisions never read it: they get a [`Timestamp`] as an argument.
+//!
+//! When the clock is set back by more than the tolerance, the leader acts within a minute. Periodic jobs continue at their next scheduled
+//! time. Silences, and the waits of rescheduling, retries and alert limits, are over if they began in the future. Drains restart their
+//! timers, and a lock does so at the next write to its variable. Private certificates and their root are issued again if they are not
+//! valid; the root keeps its key.
 
 use std::fmt;
 use std::ops::{Add, Sub};

@@ -1,4 +1,6 @@
 //! Writes lines to a file, and rotates it when it is full or old.
+//!
+//! A file that was deleted is created again.
 #![allow(clippy::disallowed_methods)] // The file's age is computed from file times, which use the system clock.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};

@@ -1,4 +1,7 @@
 //! Decides which backups stay.
+//!
+//! A backup with a future date stays until that date, and does not count. One that was made while the clock was ahead later uses up one
+//! daily, weekly, monthly and yearly slot.
 
 use std::collections::HashSet;
 

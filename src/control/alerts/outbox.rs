@@ -1,4 +1,8 @@
 //! Decides what a channel is sent next, and records the outcome.
+//!
+//! Alerts that the limit delays come in one later message. A new `node-down` or `server-down` passes the limit, unless the channel
+//! dispatches a job. A failed delivery is retried with a backoff from 1 second to 5 minutes, or after `Retry-After`; a successful test ends
+//! the pause. An alert that has ended meanwhile is still reported, and one that was sent reports its end also during a silence.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The events of PagerDuty's Events API v2. A `trigger` opens an incident, and a `resolve` with the same `dedup_key` closes it.
+//!
+//! An alert has the severity `critical` or `warning`. A test triggers and resolves an incident with the severity `info`.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,7 @@
 //! Which release a project runs, which one came before it, and which ones are kept.
+//!
+//! Each release stores up to 256 KiB of Compose files, without secret values. The history ends when the jobs of a stopped project are
+//! purged or collected. A rollback without a number restores the newest successful release from before the current files.
 
 use std::sync::Arc;
 

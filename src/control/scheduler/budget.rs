@@ -3,6 +3,14 @@
 //! An instance may stop while fewer than `max_parallel` others of its group are worse off than it is, whichever act or fault has caused
 //! that. So the acts share one budget, and the instances that serve least go first. An instance that does not run may always stop. After
 //! the act has made an instance fail, it takes no healthy one.
+//!
+//! An update or a restart does not wait for instances that are on dead machines, have no place or were stopped. Nor does it wait for
+//! failures within a stage's `max_failures` or in later stages, and an update does not wait for held nodes. A suspended instance counts as
+//! failed, but only delays the act.
+//!
+//! Only explicit requests exceed the budget: `-force`, `-batch-size`, the deadline of a drain, `max_parallel = 0`, a lower count, a command
+//! for one allocation or volume, and a restart on a node without its servers. Instances that share a volume stop together when a
+//! maintenance moves it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! All decisions are made when the job is evaluated. A health report from a node or an action of an operator creates an evaluation, and
 //! the server's watcher creates one when a progress deadline passes.
+//!
+//! While no instance has failed, the progress deadline begins again under a new leader. After the clock was set back, a deployment fails
+//! with its next unhealthy instance, instead of at its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

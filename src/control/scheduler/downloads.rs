@@ -5,6 +5,11 @@
 //! many nodes download at once.
 //!
 //! An update with `max_parallel = 0` gets a deployment for this purpose alone, which shows the wait and reports a failure.
+//!
+//! Before anything stops or a migration runs, one node also tests the downloads of every other group. The progress deadline does not run
+//! during a download, but limits its wait for disk space. In a drain, an instance stays until its next node has downloaded, or until the
+//! deadline. `alloc stop` and updates of batch jobs do not wait. With stages, a failed download is retried an hour after the deployment
+//! ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

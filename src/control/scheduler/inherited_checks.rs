@@ -2,6 +2,8 @@
 //!
 //! Such a check may not suit the command of a task, so it only counts once it has passed. That result holds for as long as the command
 //! stays the same. A release or a move then waits for the check before it stops the old instance.
+//!
+//! With such a check, each new container gets five minutes for its start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,11 @@
 //! Gives new instances the images that their group already runs.
 //!
 //! A tag may have moved since the job was deployed. A drain, a reboot or the loss of a node must not deploy what it stands for now.
+//!
+//! If the next node cannot download the image, a drain waits, but the replacement of a lost instance uses the tag. If an update leaves some
+//! instances of a tag running, its new ones get the same digest. The tag is also resolved again after `alloc stop` and
+//! `job restart -reschedule`. The digests that a rollback restores apply, even with `latest` or `force_pull`, until the job is stopped or
+//! changes in more than counts. Imported images and names with `${...}` have no recorded digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

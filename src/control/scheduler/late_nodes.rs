@@ -1,6 +1,10 @@
 //! Continues a stable version after a deployment for late nodes has failed. The nodes that it has not reached get another one.
 //!
 //! The version may fail there, too. So the instances that it has reached have to work first, and each node that goes back doubles the pause.
+//!
+//! After `deployment fail`, the remaining nodes get the version only when the job file is run again. Without `auto_revert`, failed nodes
+//! stay on the new version. If a stage has more of them than `max_failures`, they all count towards `max_parallel`, which can block a node
+//! that returns later.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

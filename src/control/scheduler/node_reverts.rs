@@ -2,6 +2,9 @@
 //!
 //! The reconciliation sees neither the instances that go back nor the places that they leave. This module adds the stops and placements.
 //! They wait for no window and no budget, because the node has failed already.
+//!
+//! Such a rollback applies to system jobs and to pinned instances. Old `run_once` steps do not run again. A node that has no instance when
+//! the deployment succeeds, as during a drain, later gets the version as a new node does, and keeps it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,6 +5,10 @@
 //! cannot run beside their successors are replaced as in any update.
 //!
 //! The instances that a lower count removes serve in the same way, if the version also replaces the others.
+//!
+//! Old instances keep their aliases, and get requests for the job's remaining hosts. They stop at once if they have no port, service or
+//! alias and do not start first, or if the update has no deployment. A group counts as their successor if it is the only new one with the
+//! same data, static port or task names.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,6 +2,10 @@
 //!
 //! A held node keeps the version that it had when its hold began. On other nodes, the stages and windows of a release decide.
 //! A node on which a version has failed keeps its last healthy one.
+//!
+//! A held node gets no new group and no migration, and loses no removed group. A new instance goes to another node, or else runs the held
+//! version. No instance gets an older version than the one that has used its volumes. A deployment waits as a whole if all its instances
+//! are held, or if a service's `run_once` step needs a held node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The time by which a server deletes old rows. It follows a jump ahead of the wall clock only when the jump has lasted for a day.
+//!
+//! This protects stopped jobs, tokens, old keys, unused certificates and pushed images. On its first day of uptime, a server also keeps
+//! tokens that seem to have expired long ago. `pannier system gc` always goes by the wall clock.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

@@ -1,4 +1,7 @@
 //! Ranks the branches that compete for the previews of a source. The host is asked about each commit only once.
+//!
+//! The unmerged branches with the newest commits come first. A branch that is only behind the default branch counts as merged, and gets no
+//! new preview.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! Decides what a sync writes and prunes, and what the status of the source is.
+//!
+//! A source is `drifted` while anything differs from its files, and `unplaced` if all jobs are synced but one cannot be placed. It is
+//! `failed` after a release has failed without a rollback, until one succeeds; `source sync` then waits up to 30 seconds for the next
+//! release. A batch job that has ended and was removed is no drift.
+//!
+//! A scheduled or global service that leaves its Compose file is stopped also without `-prune`. A sync fails, and prunes nothing, if a
+//! job's file is skipped, or if the branch or tag was deleted. A renamed job waits for its volume until the old job is stopped or pruned.
 
 use std::collections::BTreeMap;
 use std::path::Path;

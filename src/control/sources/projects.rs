@@ -1,4 +1,8 @@
 //! Decides whether a sync releases a Compose project. Its jobs are written together, and wait together after a rollback.
+//!
+//! A source does not wait for the result of a release. After a rollback, it shows all jobs of the project as `reverted`. Unchanged services
+//! that were stopped stay stopped. So does a crashed service that never restarts, and a change of a service that depends on it is refused
+//! until it is started.
 
 use super::decision::{Decision, Facts, Planned, differs, is_revert, stored_diff};
 use pannier_gitops::plan::{Action, PlannedProject, Step};

@@ -1,6 +1,8 @@
 //! The side navigation: namespace, search, the pages in groups with counts of what fails, and the viewer.
 //!
 //! Pages that are rarely needed, and those of features that the cluster does not use, are folded away below the others.
+//!
+//! "Jobs" is among them, unless a job fails or belongs to no Compose project.
 
 use maud::{Html, html};
 

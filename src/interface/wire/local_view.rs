@@ -2,6 +2,9 @@
 //!
 //! Only root's socket serves it, because tokens cannot be checked without the servers. A request must ask for it with [`HEADER`], so no
 //! existing client or script takes it for the state of the cluster. Each response of the local view has the same header.
+//!
+//! The `alloc` commands and `node status -self` use the local view also while the servers have no leader. `status`, `job status`,
+//! `job logs` and the `compose` commands use it only if no server responds.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 

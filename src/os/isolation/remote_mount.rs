@@ -1,4 +1,6 @@
 //! Mounts NFS and CIFS for one task. Only that task's mount namespace has the mount, so a server that hangs affects no other process.
+//!
+//! A container does not start unless its mount succeeds within 20 seconds. A hanging server can delay other CIFS mounts.
 #![allow(unsafe_code)] // For `fork` and `_exit`.
 
 use std::fs::File;

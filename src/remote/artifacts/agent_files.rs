@@ -1,4 +1,6 @@
 //! The files with the credentials of the agent's user. Every job on the node could use them, so the operator has to allow that.
+//!
+//! `set_environment_variables` does that with `HOME`, `NETRC`, or variables such as `AWS_ACCESS_KEY_ID`.
 
 use std::env;
 use std::path::PathBuf;

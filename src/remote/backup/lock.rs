@@ -2,6 +2,8 @@
 //!
 //! A cluster runs one backup of a repository at a time. So a backup that finds the lock of another one removes it: the cluster has given
 //! up its holder. That holder may only be cut off, and so it confirms its lock before each snapshot and before each removal of a file.
+//!
+//! An exclusive lock of another tool fails the backup, and a shared one postpones pruning.
 
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};

@@ -2,6 +2,9 @@
 //!
 //! A backup uploads only what the index lacks, so the index must not name lost data. A restore finds only what the index names. Neither
 //! packs nor snapshots are removed here, and a pack that comes back is indexed again by the next repair.
+//!
+//! If the damage affects the new backup, it reads all saved data, and uploads again what the volume still has. The tasks may be paused a
+//! second time for that. Only a damaged file in `snapshots` or `data` loses backups, namely those that need it.
 
 use std::collections::{HashMap, HashSet};
 

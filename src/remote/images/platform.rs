@@ -1,4 +1,7 @@
 //! Platforms of images, and which of them a machine can run.
+//!
+//! Like Docker, a node prefers plain `amd64`, and then the highest supported of `v2` to `v4`. A push sends the first image of an archive
+//! that fits a node.
 
 use std::fmt;
 

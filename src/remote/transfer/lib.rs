@@ -5,6 +5,8 @@
 //!
 //! The crate knows no transport and no permissions. A route authorises the asker, hands its [`Request`] to an [`Outbox`] or to
 //! [`answer_as_stored`], and returns the [`Reply`].
+//!
+//! An interrupted transfer can continue for seven days. Artifacts do not use this crate, and begin again with each attempt.
 
 mod content;
 mod delta;

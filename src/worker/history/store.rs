@@ -2,6 +2,9 @@
 //!
 //! All series move on together: each tier has one open slot, and every ring of that tier ends right before it. A mean counts a round in
 //! which its series had no sample as zero. So the means of several nodes can be added, also for an instance that has moved between them.
+//!
+//! A single allocation has only CPU and memory, for an hour. Runs count as the job that launched them. The peaks of several tasks or nodes
+//! are added, so their sum may be higher than any real moment.
 
 use std::collections::BTreeMap;
 

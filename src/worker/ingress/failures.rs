@@ -1,4 +1,8 @@
 //! Why requests fail, and when the failures of a route are more than a moment's trouble.
+//!
+//! A request has failed if it gets a 5xx status, its response breaks off, or its client gives up after a second or more. A TCP or UDP
+//! connection has failed if no instance takes it. A route is listed after two failures. Errors of instances count from 1 % of the requests,
+//! and clients that give up from 20 %. An alert needs 5 %, and three failures unless all requests have failed.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -1,4 +1,8 @@
 //! Tells a missing disk from an empty one.
+//!
+//! A copy of the directory is outdated if it was made while a job used a volume. While the disk is missing or outdated, the node creates,
+//! receives and purges no volume. If the whole data directory is older than the agent's last start, the node notices that when it reaches
+//! the servers. Its jobs then stop until the right disk is back, or the outdated copy is adopted.
 
 use std::fs;
 use std::io;

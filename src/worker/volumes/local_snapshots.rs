@@ -1,4 +1,6 @@
 //! The repositories with the local snapshots of volumes. They are outside of the copies, so that a restore leaves them.
+//!
+//! Each is `host_volumes/local-snapshots/ID`, which only the agent's user can read. It is deleted with the volume's data.
 
 use std::path::PathBuf;
 

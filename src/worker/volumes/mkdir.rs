@@ -1,4 +1,8 @@
 //! The built-in plugin: a volume is a directory of the [`Store`].
+//!
+//! The capacity of such a volume is its `capacity_min`, or without that its `capacity_max`. It can grow, and shrink to the size of its
+//! data; a volume of another plugin can only grow. With the parameter `mode`, `uid` or `gid`, an empty volume gets neither the image's
+//! files nor the task's user. Removing such a parameter leaves the directory as it is.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

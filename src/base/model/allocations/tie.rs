@@ -2,6 +2,9 @@
 //!
 //! The servers mark the copy of the allocation that they send to the node. The mark is its `desired_description`, because a new field would
 //! keep earlier releases from reading the node's journal when an upgrade is rolled back.
+//!
+//! Groups that `same_node` keeps together are pinned together. A node that is down or disconnected does not count for its site or hostname
+//! until it returns, unless the group has a volume with a standby.
 
 use crate::policy::{RestartMode, RestartPolicy};
 use crate::{AllocClientStatus, Allocation, Job, JobType, TaskGroup, TaskRunState, TaskState};

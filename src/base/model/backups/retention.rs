@@ -1,6 +1,9 @@
 //! Keeps a change of retention from deleting backups that the user has not given up.
 //!
 //! The policy in a [`Backups`] row is the one in effect. Its numbers rise with those of the block, and fall only by a confirmation.
+//!
+//! That holds however a lower number arrives: by a job, a specification, a source, a revert or a restored snapshot. The count of backups
+//! that it would delete covers the newest 200, and may include those of others, which are never deleted.
 
 use std::fmt;
 use std::sync::Arc;

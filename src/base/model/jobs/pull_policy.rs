@@ -1,4 +1,8 @@
 //! `pull_policy` in a container's `config`: Docker's rules for images, in which `latest` is a tag like any other.
+//!
+//! `always` asks the registry at each `up` and each start. A duration, such as that of `daily`, asks at `up` and for a new container, once
+//! in that time. `up` asks the project's nodes for their images, and warns of a site that is silent for 3 seconds. A node keeps an image
+//! while a volume or path exists that its service could write to, also after `down` and on a full disk.
 
 use std::str::FromStr;
 use std::time::Duration;

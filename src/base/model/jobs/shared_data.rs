@@ -1,4 +1,7 @@
 //! Whether two versions of a group may use the same data at once. Then an update may start before it stops, and a rollback spares nothing.
+//!
+//! For a rollback, data also counts as shared if its writers ran different builds before, as after `up --build web`, and the failed release
+//! gave them the same one.
 
 use crate::pushed_image::pinned_id;
 use crate::{Job, Task, TaskGroup};

@@ -1,5 +1,12 @@
 //! The times for a node whose traffic is paid for. Together they keep an idle node below 50 MB a month: a request and its response take
 //! about 550 bytes with all headers.
+//!
+//! The figure counts both directions. It excludes downloads, log sinks, backups, standbys, autoscaling by usage or requests, and an ingress
+//! node's checks of addresses.
+//!
+//! A metered node is suspect after 3 minutes, and holds no pushed images. After a quick reboot, its tasks may wait about a minute. A task
+//! with `stop_on_client_after` stops after that time, but not before 4 minutes. Its replacement starts after 250 seconds plus that time, so
+//! it never runs twice.
 
 use std::time::Duration;
 

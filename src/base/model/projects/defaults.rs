@@ -1,4 +1,8 @@
 //! Whether a Compose project behaves as in Docker, or as it did before pannier 0.17.
+//!
+//! The cluster keeps the setting while the project has a job, a volume or a secret. `compose convert`, `job run -output` and bundles ask no
+//! cluster, and take `legacy` unless the file says otherwise. With `legacy`, `ps`, `top` and `logs` show no `container_name`, `up -t` only
+//! warns of another `stop_grace_period`, and background processes of `exec` need `-d`.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,8 @@
 //! Keeps copies of the variables of Compose in releases, and restores them with a revert.
+//!
+//! Restoring them needs only the capability `revert-job`. Items that an operator has set or removed stay, and those that `compose up` has
+//! overwritten return. An automatic rollback leaves a variable alone if an operator changed it during the failed update. Former values stay
+//! encrypted for as long as their version exists, or until `job stop -purge` or `var purge`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,11 @@
 //! The conditions of jobs. They are the problems that `job status` shows, and what has happened to deployments and scheduled runs.
+//!
+//! Reboots and requested restarts do not count for `restart-loop`. Jobs that a dead node leaves without capacity are minor conditions, and
+//! so is the failed deployment of a crashing job without a stable version. The runs of images in a namespace count as the job `run-*`,
+//! whose alerts are only warnings.
+//!
+//! The alert of a batch fires when its first run has failed for good, and stays open during a retry. For a parameterized job, it also ends
+//! when a later batch succeeds. If several batches have failures, it counts them, and describes the newest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The conditions of nodes and servers.
+//!
+//! A refused clone is listed for 10 minutes. Space that a node can free without deleting logs or results counts as free, and inodes count
+//! like space. A drained node that is shut down starts no alert, unless it has the last ingress of a route. A server that is off during the
+//! first day of its maintenance starts neither `server-down` nor `quorum-at-risk`. A server on a dead node is a minor condition.
 
 use std::collections::BTreeSet;
 

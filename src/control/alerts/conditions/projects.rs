@@ -1,4 +1,7 @@
 //! The conditions of Compose projects whose latest release has failed. The command that submitted it may have returned long before.
+//!
+//! These conditions belong to the project's main job, and the next release ends them. If a source made the release, `rolled-back` also ends
+//! when a later commit describes what runs. Cancelling a release starts no alert, unless its rollback fails.
 
 use super::jobs::{EVENT_SHOWN, name_of};
 use super::{Conditions, condition, failing_job};

@@ -1,4 +1,7 @@
 //! The volumes on dead nodes, and what their restores have left there.
+//!
+//! An unavailable volume is a minor condition if its node was made ineligible or its alert silenced. So is one without a standby, backup or
+//! other copy, because the only remedy is to bring the node back.
 
 use super::{Conditions, condition, jobs};
 use pannier_model::alert::Alert;

@@ -1,5 +1,8 @@
 //! Plans a release in two parts. [`draft`] makes the jobs that should run. The caller checks and completes them as it does for any
 //! registration. [`Draft::finish`] then compares them with those that run.
+//!
+//! A dry run fails for all that a release would refuse, and if a changed service would find no node, capacity, port or volume. While a node
+//! is away, the latter is only a warning. A token that may plan but not deploy gets warnings about its permissions.
 
 mod commands;
 mod comparison;

@@ -1,4 +1,9 @@
 //! Finds the steps that a new version does not run. It calls the function by which the state decides that.
+//!
+//! A migration runs again when a service has changed, unless the command names only services that do not need it, and with
+//! `--force-recreate`. It also does so at the next `up` after a restore, and after the loss of an image's `VOLUME`. An old migration may
+//! fail on a newer schema. So after the rollback of a later version, neither `down` nor a change of other services repeats it. Nor does it
+//! run when the files of the last good release are deployed again after a failure without a rollback.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

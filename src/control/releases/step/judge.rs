@@ -1,4 +1,8 @@
 //! Decides whether the services of a release, or of its rollback, have become healthy or have failed.
+//!
+//! A changed service fails the release if it cannot start, finds no place, fails its check, or crashes three times in a row. So does one
+//! that has ports or a check and ends, and one that does not listen at the port of its route. A service or route that was already broken
+//! fails the release without a rollback, unless other services wait for it.
 
 use std::time::Duration;
 

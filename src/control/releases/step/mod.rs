@@ -6,6 +6,11 @@
 //!      +------------+------> GoingBack -> RolledBack
 //!                   +------> Failed, if the release may not go back, or that would repair nothing
 //! ```
+//!
+//! The first release of a project has nothing to restore. If it fails, `compose up` stops the project, unless only the port of a route is
+//! closed. A renamed project of a Git source is left as it is while it takes over the routes of the old one. With `--no-rollback`, a job
+//! still reverts itself after a failed download or migration, or with `failure_action: rollback`; in a project with `sites`, only the
+//! failed nodes roll back. A newer release takes over the observation of an unfinished one.
 
 mod ended;
 mod going_back;

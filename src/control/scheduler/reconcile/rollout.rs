@@ -1,4 +1,7 @@
 //! What the deployment of the newest specification allows in one group.
+//!
+//! A version that has been stable gets canaries only with `auto_promote` or a single instance. If all instances are away, the update waits
+//! for the first node that returns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

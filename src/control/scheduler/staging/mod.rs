@@ -2,6 +2,11 @@
 //!
 //! Each evaluation surveys the job's instances, judges the current stage, and tells the reconciliation through [`Turns`] which instances
 //! may change. The deployment stores only the [`Progress`], so a new leader continues from the same facts.
+//!
+//! Until the last stage starts, a rescheduled or moved instance of a service gets the old version, unless the new one has already run on
+//! its volumes. While the new version does not work on a node, the other nodes of its site keep the old one. A permanently failed instance
+//! is replaced without waiting for a window, and an automatic revert skips the windows on the nodes that have the failed version. If a
+//! stopped job is started whose version has never been deployed successfully, the stages still apply.
 
 mod agent_upgrade;
 mod room;

@@ -1,4 +1,7 @@
 //! Finds the nodes that have no room for the newest version of a system job. They would take a turn, and never end it.
+//!
+//! Such a node keeps its old instances, and counts as failed in its own stage from the start. So the release fails before any node changes,
+//! unless `max_failures` allows for it. The node is then checked again at least once an hour.
 
 use std::collections::{BTreeMap, BTreeSet};
 

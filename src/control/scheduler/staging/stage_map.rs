@@ -1,4 +1,6 @@
 //! Assigns nodes to the stages of a release.
+//!
+//! Without a stage that takes the remaining nodes, these form a final stage called `rest`.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,8 @@
 //! Volumes that the cluster manages. `pannier_model::volume_access` says who may use one; this module applies that rule to the nodes of the
 //! fleet, and to the placements of one decision. A group that names no such volume never gets here.
+//!
+//! A job creates no volume while a node's configuration has a `host_volume` of that name, because it would start without that data. A
+//! change of `plugin_id` or `parameters` does not affect an existing volume. The claim of a `sticky` instance outlives its job.
 
 mod advice;
 mod check;

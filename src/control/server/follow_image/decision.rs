@@ -1,4 +1,8 @@
 //! What follows from the check of a tag.
+//!
+//! An update waits while another deployment runs, and a stopped job is not checked. A periodic or parameterized job uses the new digest for
+//! its next runs. `job run`, `apply` and a sync keep the digest while the file names the same tag. The digest of a multi-platform image is
+//! that of its index, so it changes with any platform. To try a failed digest again, a user reverts to its version.
 
 use std::sync::Arc;
 use std::time::Duration;

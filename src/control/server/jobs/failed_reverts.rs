@@ -2,6 +2,8 @@
 //!
 //! The stable version may no longer work, and each deployment of it could stop another instance that does. So a new deployment begins
 //! only while all reverted instances are healthy.
+//!
+//! This does not apply to Compose projects, to jobs with steps, or after `deployment fail` has ended the revert.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! `job retry`: repeats what has failed or was skipped.
+//!
+//! Submitting the same file after a failed deployment also tries again, as a new version. A Compose project does so only on request: with
+//! `apply`, `job retry`, `source sync`, the web interface, `PUT /v1/jobs?retry=true`, or a `compose` command that waits for the failed
+//! service.
 
 use super::is_compose_project;
 use crate::evaluate::failed_allocations;

@@ -1,4 +1,6 @@
 //! A rollback takes back the name of a built image, so that the next release or command does not bring the undone image again.
+//!
+//! The name keeps the new image if a service that keeps its new image, or another job, still runs that image.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! Makes a release wait for a running step, and then for the releases that began to wait before it.
+//!
+//! A release that only starts containers or changes their number does not wait. The order is lost when the leader changes. A command waits
+//! until Ctrl-C or `--wait-timeout`, an HTTP request within its `wait`, and the web interface for 5 minutes. A Git source and a followed
+//! tag wait without a limit. `compose stop`, `down`, and the failure or cancellation of its own release stop a step.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,5 +1,9 @@
 //! What holds, stages and windows mean for a restart. It brings new settings or a newer image, so it is treated like a release.
 //! None of them delays a restart on nodes that the user has named.
+//!
+//! A restart passes a stage by the rule of deployments, so it waits while fewer than `min_healthy` nodes have tried the change. If a stage
+//! selects no node of the job, the restart asks for the approval of the next one. It stays halted if the node of its failed instance goes
+//! away.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,11 @@
 //!
 //! A replacement is an order in the row of its site, which the existing moves and restores carry out. `plan`, `step` and `rows` are
 //! pure; `requests` and `controller` propose what they return. The state itself decides which boxes wait, and stops a retired one.
+//!
+//! A working node stops only when the new one has the images, and the new one gets no older release. A copy continues after a broken link;
+//! in its last pass, the old node stays stopped until then. A restore begins again after a restart of the agent. A retired node that is
+//! assigned again waits for the site's data. An assignment replaces the node's label everywhere, also in `${meta.site}`, and outlasts a
+//! recovery.
 
 mod controller;
 mod plan;

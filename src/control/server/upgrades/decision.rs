@@ -1,4 +1,10 @@
 //! Decides which nodes are upgraded next, and when a stage has passed or failed.
+//!
+//! A node counts towards `max_failures` if its download is refused or its disk is full, if it returns to its earlier binary or is not
+//! ready, and if it goes down within `observe`, also after a promotion. One that is silent after its restart blocks its stage until it
+//! returns, or until the command is repeated. A node whose version was changed meanwhile is skipped. With windows, a node without a time
+//! zone counts as offline. While the upgrade for one CPU architecture waits for a promotion, `-promote` ends no observation for another
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

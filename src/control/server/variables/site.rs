@@ -1,4 +1,8 @@
 //! Finds the variable that a task gets for `nomad/site`.
+//!
+//! Only nodes that are assigned to the site get its settings, whatever a job's policy says. Previews, and machines without a site, get only
+//! the defaults from `environment` and `env_file`. If a new value lacks a name that has no default, the node keeps the former value, also
+//! in a release.
 
 use std::sync::Arc;
 

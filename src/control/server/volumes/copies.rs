@@ -1,4 +1,8 @@
 //! Stores the copies that nodes report, and holds the volumes that these contradict.
+//!
+//! A replaced copy stays longer than a day while the copy in use is unavailable. After `node reset-identity`, deleting a volume does not
+//! remove the copy that the new node reports; `node purge` of the old node frees it for `adopt` or `discard`. After the loss of all
+//! servers, jobs get no new volumes until each node of the restored state has joined, is down, or is purged.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
 //! Chooses the volume of a mount without a source. A renewal takes the next generation and keeps the old one, so a rollback has its data.
+//!
+//! A renewed volume has the files of the image, and a name such as `shop_web-data.renewed-2`. `down -v` and `rm -v` also delete the old
+//! one, and `compose rollback` returns to it only with `--switch-volumes`. The container of `run` gets a volume of its own; without a file,
+//! it uses that of the service.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,12 @@
 //! Decides what a bind becomes: a path of the node, a volume, or a copy that is sent with the job. What the cluster has for a bind stays.
+//!
+//! Other users than root get the directory itself if the node and their token allow its paths. The `file` of a secret or config is mounted
+//! in the same way, unless it has a `mode` or an owner. With `spread` or a standby, these files and root's read-only binds are copies,
+//! which have the owners and permissions of the files. `binds: volumes` chooses copies and volumes on a single node, too. Binds inside a
+//! directory that has become a volume show the same files.
+//!
+//! Git, HTTP and the browser do not know the home directory, so `~/db` keeps the path or volume that is deployed. The node does not create
+//! a missing path that is the `device` of a volume.
 
 use std::fs;
 use std::path::{Path, PathBuf};

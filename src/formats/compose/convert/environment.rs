@@ -1,4 +1,7 @@
 //! `environment` and `env_file`. The values that the cluster keeps count as the first lines of the project's env file.
+//!
+//! So a service whose `env_file` names that file gets all of them, and the file may be missing. After the first `env set` of a running
+//! project, the next `up` replaces the services that use these values once, even if the values are the same.
 
 use std::path::PathBuf;
 

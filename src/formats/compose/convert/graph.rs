@@ -1,4 +1,6 @@
 //! What services say about each other: profiles, `depends_on`, `links`, `volumes_from` and `network_mode`.
+//!
+//! Global services find each other on their own node, and with Docker's defaults they wait for each other there.
 
 use std::collections::{BTreeMap, BTreeSet};
 

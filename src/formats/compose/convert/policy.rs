@@ -1,4 +1,10 @@
 //! How many instances run where, with which resources, and what happens when they end or change: `restart` and `deploy`.
+//!
+//! With `always` and `unless-stopped`, a container restarts at least every 10 seconds; `on-failure:N` limits the restarts. A container that
+//! is not restarted after a crash is not repeated after a reboot, a move or the loss of its node either. With Docker's defaults it shows
+//! `exited (255)`, and a scheduled run or a `run_once` service fails. These start again all the same: a migration, a service without
+//! `restart` that others depend on, a container that was stopped for a restore or a backup, and one whose node fails while it starts or
+//! runs its `post_start`.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! Writes the texts of `env` and `config`. Secrets become references to the service's variable, and `${` is kept from the node, which
 //! would replace it.
+//!
+//! A password that a service repeats in a command is replaced there, too. If one stays in the job, a warning names it, unless it is short
+//! or a plain word.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

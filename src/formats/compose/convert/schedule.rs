@@ -1,5 +1,7 @@
 //! `schedule` in `x-pannier`: the service is a periodic job on the project's node, with its networks and volumes.
 //! With `sites`, it is a group of the project's job, and each node follows the schedule by itself.
+//!
+//! The project's volumes do not move during a run. A source that applies the project again resumes a paused schedule.
 
 use super::Group;
 use super::graph::peek;

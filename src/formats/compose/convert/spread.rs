@@ -1,4 +1,6 @@
 //! `spread` in `x-pannier`: replicas run on different nodes. All other services stay together on the project's node.
+//!
+//! Replicas that already run move one at a time.
 
 use super::binds::Pin;
 use super::graph::peek;

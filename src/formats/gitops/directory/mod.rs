@@ -2,6 +2,10 @@
 //!
 //! `files` lists and reads what is inside of the root, `recognition` decides what a file is, and `jobs` parses job and Compose files.
 //! The leader parses the other specifications when it plans them.
+//!
+//! A symbolic link to a directory of the repository adds its files once, and one that leaves the repository is an error. Each job takes the
+//! values of `-var`, `-var-file` and `PANNIER_VAR_name` that it declares. `-namespace` applies to jobs and volumes that name none. A volume
+//! file with `host_path` registers that directory.
 
 mod files;
 mod jobs;

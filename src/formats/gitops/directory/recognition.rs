@@ -1,5 +1,8 @@
 //! Decides what a file is, by its name and its content. A file that may be a damaged object is an error and never skipped: a source
 //! would take its job for deleted.
+//!
+//! A YAML file with `services` is a project if they have an image, or if its name contains `compose`. A file with only `name`,
+//! `description` and `meta` is an error, unless its name or its directory tells the kind, as in `namespaces/shop.hcl`.
 
 use std::path::Path;
 

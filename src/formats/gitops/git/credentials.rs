@@ -1,4 +1,6 @@
 //! What a source's variable says about the access to its repository.
+//!
+//! The `username` is `git` by default, which suffices for the tokens of most forges. A deploy token of GitLab has its own.
 
 use super::GitError;
 

@@ -2,6 +2,9 @@
 //!
 //! A password is passed in the environment, which other users cannot read. Keys and certificates are files in memory, which `git`
 //! inherits: they never reach a disk.
+//!
+//! `git` and `ssh` run in a sandbox, and find their libraries only in the system's directories, `/opt` and `/nix`. With a password,
+//! redirects are not followed, so that no other host gets it. The host has 30 seconds to answer, and a fetch has two minutes.
 #![allow(unsafe_code)] // `pre_exec`.
 
 use std::fs::File;

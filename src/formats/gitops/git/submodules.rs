@@ -1,6 +1,11 @@
 //! Adds the submodules that a directory needs to a checkout.
 //!
 //! `git submodule` is not used: it would pass the credentials to every host, and know no common limits.
+//!
+//! This module recursively fetches the submodules that are below the directory, contain it, or are linked from below it, each at the commit
+//! that its parent names. Their files count towards the limits, and together they get two more minutes. The signature of the source's
+//! commit covers them. A URL may be relative. Without `ssh_key`, an SSH address on the source's host is fetched over the source's protocol.
+//! So whoever can push can make the leader connect to any host, and fetch all that the credentials may read.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,6 +1,9 @@
 //! Refuses a job that uses the pushed images or the sent files of another project in its namespace. The nodes keep namespaces apart.
 //!
 //! An image belongs to the project or job after which it is named, as for a push. The other images belong to the whole namespace.
+//!
+//! A preview needs a `share` entry for the images of other jobs and for all sent files, whoever owns its source. `previews-SOURCE` stands
+//! for all previews of a source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

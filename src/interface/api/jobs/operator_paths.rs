@@ -1,4 +1,8 @@
 //! Only root and management tokens may give a task `operator_paths` and `operator_privileges`, or change one that has them.
+//!
+//! Other tokens can release the other services of the project, but cannot add replicas to a privileged one or write its variables. The
+//! mounts of a marked task cannot use variables of the cluster. A node whose configuration has `allow_privileged`, `allow_caps`,
+//! `allow_seccomp_profiles` or `volumes { enabled = false }` treats root like any other submitter.
 
 use crate::{ApiError, PERMISSION_DENIED};
 use pannier_auth::{Capability, Principal, Resource, authorize};

@@ -1,4 +1,6 @@
 //! The webhook of a source. It only starts a poll, so its body is never parsed, and a repeated request does no harm.
+//!
+//! A wrong secret and an unknown source both get the status 401.
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse as _;

@@ -2,6 +2,10 @@
 //!
 //! A rename arrives as a removal and an addition, so an empty volume is reported if the same change leaves a volume with data. The
 //! volumes of jobs outside of the change never count.
+//!
+//! A change leaves a volume when a file no longer names it, or when a source loses the file. A job that is added without such a removal is
+//! a second installation, and gets its own empty volumes. `pannier apply` removes no job, so it stops for a lost file only if the directory
+//! has another job of the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 

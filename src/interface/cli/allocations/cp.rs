@@ -1,4 +1,7 @@
 //! `alloc cp`: copy files into a running task, or out of it.
+//!
+//! Set-user-id bits are not copied. Files are written atomically, and a replaced file keeps its owner. A copy out of a task cannot write
+//! outside its destination.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;

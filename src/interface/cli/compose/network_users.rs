@@ -1,4 +1,6 @@
 //! Finds the other jobs in the networks of a project.
+//!
+//! Without the cluster network, `up` prefers one node for the projects of an external network, and otherwise warns.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! `compose run`: run one command in a new container with the settings of a service.
+//!
+//! The command is process 1 of its container. When the connection ends, it gets SIGINT and SIGTERM, and is killed 10 seconds later.
+//! `--name` names the job, and is no name in the network.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,8 @@
 //! Waits until a service or system job is healthy.
+//!
+//! With `max_parallel = 0`, the wait succeeds when the servers report the instances healthy for `min_healthy_time`, and fails if they do
+//! not all run after `healthy_deadline`. An unchanged job is not observed again. `GET /v1/job/ID/summary?min_healthy_time=10s` gives that
+//! verdict in `Condition.Observed`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Records logouts in the replicated state, so that copies of a session's cookie become invalid on every server.
+//!
+//! A server records at most 30 logouts of a token in ten minutes. Further ones only delete the browser's cookie.
 
 use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode, Uri};

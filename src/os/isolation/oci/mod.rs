@@ -2,6 +2,9 @@
 //!
 //! The task's root file system is created here with all its mounts, as in [`crate::sandbox`], and attached to one directory. The runtime
 //! therefore does not need to support layers or volumes. `config.json` describes the rest: namespaces, capabilities, devices and limits.
+//!
+//! With an OCI runtime, Java before 25 may miss its memory limit on Linux 6.12 and later. On cgroup v1, an out-of-memory kill shows exit
+//! code 137 without the reason.
 
 mod config;
 mod devices;

@@ -1,4 +1,7 @@
 //! The addresses of objects in S3.
+//!
+//! The forms are `s3://BUCKET/KEY`, `s3://BUCKET.s3.REGION.amazonaws.com/KEY` (also with `s3-REGION`, or without `s3://`),
+//! `s3::https://s3.REGION.amazonaws.com/BUCKET/KEY` (also without the region), and `s3::http://HOST:9000/BUCKET/KEY` for other servers.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,7 @@
 //! Deltas for the layers of a registry. A server downloads the old and the new layer, so that a site gets only their difference.
+//!
+//! The server asks anonymously, or with a `registry login`. If that fails or takes five minutes, or if the base is missing or damaged, the
+//! node gets the whole layer. No server is asked for a registry that has a mirror or a loopback address.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -2,6 +2,10 @@
 //!
 //! A node announces that it wants the layer, and then asks all its neighbours. It downloads only if none of them wants, downloads or has
 //! the layer. So of two nodes, at least one sees the other. If both only want it, the one without priority withdraws for a moment.
+//!
+//! A node asks up to 16 neighbours, and uses the registry if it has no neighbour or no server. A node that is alone in its site keeps no
+//! layers. A node without a site asks up to three such nodes of its datacenter, through the servers, and its simultaneous pulls each use
+//! the registry.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -3,6 +3,9 @@
 //! An image is private if a namespace has pushed it, loaded it, or pulled it with its own credentials. A right lasts while the image is
 //! on the node, so a start does not depend on the registry. Images without an entry are open to all. That includes those of earlier
 //! releases, which did not record who had pulled them.
+//!
+//! Before a namespace first uses a private image that the node has, the node asks the registry with that namespace's credentials. A new
+//! namespace gets nothing from a deleted one of its name, unless the node could not ask its servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

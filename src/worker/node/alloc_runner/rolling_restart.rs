@@ -3,6 +3,10 @@
 //! The allocation waits for a turn, restarts, and holds the turn until it is healthy again or `healthy_deadline` has passed. It does not
 //! wait if it serves nobody anyway: the new data may be what all instances need to become healthy. A newer version of
 //! a variable always needs a turn of its own, because only the servers know of holds and stages.
+//!
+//! At a site, and with stages or windows, a task gets newer values with its turn, a user's restart or a new job version, or at once if it
+//! fails. A scheduled run gets those of the other services. Only `change_mode = "restart"` waits for a turn. Without the servers, a working
+//! instance restarts only for new addresses, or for a token that expires.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! Decides what is due, as a function of the state and the time.
+//!
+//! A failed backup is retried after a minute, with delays that grow to an hour, and at once when its node returns. One that a user has
+//! started is retried as a scheduled one, without `-force` or `-verify`, unless it is cancelled or a backup is restored. Local snapshots,
+//! restores and backups without a schedule are not retried. After the clock was set back, a backup runs at once if the last one is dated in
+//! the future.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Collects the pushed images that jobs use from their nodes, for the backup of the cluster.
+//!
+//! The leader collects them for each backup, so its data directory needs the space. The images get the password and the retention of the
+//! state. Images that only earlier versions of a job use are not saved.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! Decides whether a run on the local snapshots of a volume can start.
+//!
+//! A snapshot saves one volume, and pauses its tasks as the `backup` block says, or else freezes them for at most a minute. Its failure
+//! starts no alert.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Finds the repository in which a volume has gone on, where the state does not know it.
+//!
+//! A node that has only the label of a site uses the shared bucket key, the name `NAME@VOLUME_ID`, and the password for
+//! `site/SITE/VOLUME_ID`. Backups from before an assignment stay restorable, but are not pruned.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,6 +1,10 @@
 //! Finds the volumes that are saved at one moment.
 //!
 //! Their runs are written in one command, and have the same start time. The node recognizes them by that.
+//!
+//! The volumes belong to one project or instance, are on one node, and have the same `cron`, `time_zone`, `max_pause` and `consistency`,
+//! which is not `live`. A volume is saved at another moment if it is busy, if its backup fails or repairs its repository, or if the agent
+//! restarts during its upload.
 
 use super::decision::{current_row, volume_of};
 use pannier_model::backup_policy::{BackupPolicy, Consistency};

@@ -1,4 +1,7 @@
 //! Takes the users of a volume through the gate, before a maintenance or a drain stops them.
+//!
+//! `node drain -move-volumes` is the first phase of a maintenance, without its checks. The moves wait for the budget of their groups, at
+//! most for the time of `-deadline`. The drain starts only if all volumes have moved.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! The steps after a move: its services work on the target, or the volumes go back. They are functions of the state and the time.
+//!
+//! The services that worked before must become healthy by their `migrate` block, and get 30 seconds for restarts. A move back stops batch
+//! work that has begun meanwhile. Volumes do not return to a node that is ineligible or drains. If that node lacks the disk space for a
+//! volume beside its old copy, that copy is brought up to date instead.
 
 use std::sync::Arc;
 

@@ -9,6 +9,13 @@
 //! | `requests`, `switch`, `takeover`, `promotion` | decide on switches and failovers |
 //!
 //! The decisions are pure. This file proposes them for requests, and `controller` proposes the others.
+//!
+//! A machine also gets its time to boot if it goes down while its agent is stopped, and after the whole site was off. A full disk alone
+//! does not prevent a failover. With manual failover, the tasks need one confirmation from the leader or the standbys after a boot.
+//!
+//! With fewer than three servers, a standby on a server does not take over by itself. A lease would suspend the tasks whenever that server
+//! is away, and an only server cannot tell a dead node from its own broken cable. The leader moves the standby to another node if that
+//! makes the failover automatic.
 
 mod assignment;
 mod controller;

@@ -1,4 +1,7 @@
 //! The steps of a switch before and after its takeover: the standby catches up, and the tasks start there or the volumes go back.
+//!
+//! The volumes switch back after 30 seconds at the earliest, and only if the old node is ready and eligible. A shutdown skips the catching
+//! up.
 
 use std::time::Duration;
 

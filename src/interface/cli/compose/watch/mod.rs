@@ -1,4 +1,7 @@
 //! `compose watch`: keeps the containers of a project up to date with its files.
+//!
+//! All files are compared whenever a container starts, as with `initial_sync`. `ignore`, `include` and the `.dockerignore` of the build use
+//! the same patterns.
 
 mod notifier;
 mod patterns;

@@ -1,4 +1,6 @@
 //! What became of the versions of a job: which failed, which was a rollback, what each changed, and who submitted it.
+//!
+//! The page offers no rollback to a version that failed or was not healthy; `pannier job revert` can do that.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! The form that adds or edits a variable.
+//!
+//! Unchanged values keep their bytes. An edited value gets LF line endings, unless it had only CR LF. Editing needs the capabilities `read`
+//! and `write` for the path.
 
 use maud::{Html, html};
 

@@ -3,6 +3,10 @@
 //!
 //! The cache is always in memory. Unless the operator turns that off, it is also in an encrypted file, which survives a reboot. It is only
 //! a fallback: no failure of the file stops the node or a task.
+//!
+//! An allocation's data is erased when it ends, or when the node can no longer roll back to it. A template's variable is erased when the
+//! servers delete or deny it, but `secret` values stay until the task's next online start. If the agent cannot read its key file, it logs
+//! an error and runs without the cache. Another key discards the cache, and so does `enabled = false`.
 
 mod contents;
 mod file;

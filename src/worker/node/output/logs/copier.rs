@@ -1,5 +1,8 @@
 //! Sends new lines and exit codes to the archive of a second node. While that is away, the tasks' files and this node's archive
 //! are the queue.
+//!
+//! The second node is preferably in the same datacenter, and also gets the exit codes. After an outage, a node catches up for the
+//! allocations that it still has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

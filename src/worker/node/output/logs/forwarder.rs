@@ -1,6 +1,9 @@
 //! Sends the logs of all jobs to one sink. It follows them as a search does, so the files and the archive are its queue.
 //!
 //! The cursor is saved after the receiver has confirmed the lines. After a restart, the unconfirmed ones may arrive twice.
+//!
+//! If an OTLP receiver answers 400 or 429, each job of that request is tried alone. A job that still gets 429 waits, and the others go on.
+//! Lines that get 400 are dropped if the receiver has accepted others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

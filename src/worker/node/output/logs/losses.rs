@@ -1,6 +1,8 @@
 //! Counts the lines that sinks lose when a log file is emptied or removed. All calls block.
 //!
 //! A file that is gone cannot be read. So the node counts the lines that wait for a sink in advance, and stores the numbers.
+//!
+//! The number is too low for lines that were both written and removed while the agent was down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};

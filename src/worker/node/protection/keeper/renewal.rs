@@ -1,4 +1,8 @@
 //! Decides how long the lease of one volume lasts. All times are by the clock of leases.
+//!
+//! The renewal ends if the probe of the disk fails or hangs, but not on a full disk. If a firewall drops the datagrams, a stopped agent has
+//! the effect of a machine that is cut off. On a metered link, the tasks may be suspended for a while if the standby and the server fail
+//! together.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Tells the data in an anonymous volume from the files of the image, with which the first start has filled it.
+//!
+//! A container is pinned to its node about four seconds after its first write. It starts empty if that node dies during a move, and
+//! `status` reports such a loss for up to a day. `down -v` deletes the files of the containers that it removes, after a day.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};

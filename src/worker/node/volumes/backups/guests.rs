@@ -1,4 +1,7 @@
 //! The virtual machines that have disks in a volume.
+//!
+//! Each backup reads the whole disk, and uploads the changes. Restored disks are sparse, but no longer compressed. Without disk space for a
+//! copy, or if a qcow2 file has snapshots of its own, the guest is paused while its disk is read.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

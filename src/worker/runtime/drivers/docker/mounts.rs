@@ -1,4 +1,6 @@
 //! Reads `volumes`, `mount` and `mounts` of a job. [`super::places`] resolves the sources on the node.
+//!
+//! The driver options `type = "none"`, `o = "bind"` and `device` of a volume bind an existing directory of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};

@@ -1,4 +1,9 @@
 //! Provides a task's image on the node.
+//!
+//! An image from `load` has its name only in the task's namespace, where tasks prefer it to the registry's unless they have `force_pull`, a
+//! digest or the tag `latest`. A cached image is checked with `HEAD`. For `latest`, the node waits at most 10 seconds, and then uses its
+//! own image. A restart asks for a newer `latest` only without `keep_rootfs`, and not after a reboot. After a temporary failure, the pull
+//! of a Compose service is repeated whatever its `restart` says.
 
 use std::path::Path;
 use std::sync::Arc;

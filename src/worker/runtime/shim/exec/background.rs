@@ -1,6 +1,9 @@
 //! Marks a command whose background processes outlive its session, as in Docker.
 //!
 //! The mark is a variable named [`DETACHED`], so a node of an earlier release still runs the command.
+//!
+//! What `exec` or `post_start` leaves in the background runs until the container ends, and its output is discarded. Its parent in the
+//! container is `(reaper)`, so the service's own process never sees its end.
 
 use pannier_util::builtin::{Adjusted, DETACHED};
 

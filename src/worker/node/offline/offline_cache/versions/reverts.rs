@@ -1,4 +1,7 @@
 //! When the services of a job on a node give a version up, and when they try it again.
+//!
+//! After the rollback of a release, the restored version tries a site's new value, at the latest in the next window. A failed value is
+//! tried again after a user's restart or a release, or if the former one fails too.
 
 use std::sync::Arc;
 
