@@ -25,7 +25,7 @@ fn add_sites(site: &Site, guide: &mut Guide) {
     let machines = site.machines();
     let server = machines[0].1;
     let create_token = guide.file("On the server:");
-    let install = guide.file("On the box:");
+    let install = guide.file("On the machine in the shop:");
     let mut output = String::new();
     for (shop, (_, machine)) in SHOPS.into_iter().zip(&machines[1..]) {
         let created = server.run(&create_token.replace("shop-1", shop));
@@ -103,7 +103,7 @@ fn follow_sites(site: &Site) {
     let shell = guide.file("or runs one command:");
     assert!(server.run(&format!("{} </dev/null", shell.trim())).contains("Filesystem"));
 
-    let list_locally = guide.file("On the box:");
+    let list_locally = guide.file("On the machine in the shop:");
     let containers = || offline_box.try_run(&list_locally).1;
     assert!(comes_true(|| containers().contains("local view")), "{}", containers());
     guide.shows(&containers().replace(IMAGES, IMAGE_OF_PAGES), "shop-till-1");

@@ -65,7 +65,7 @@ pub fn follow(site: &Site) {
     run(site, &guide.file("To change a secret:"));
     wait_for_line(site, "https://shop.example.org/key", "SECOND_KEY");
 
-    run(site, &guide.file("(cluster-network.md) once:"));
+    run(site, &guide.file("and enable it once:"));
     add(site, "services:\n", &guide.file("on different nodes:"));
     assert!(site.running().iter().any(|row| row["TaskGroup"] == "worker" && row["NodeName"] != database.as_str()));
 
