@@ -87,7 +87,7 @@ def commands(agent: Agent, ids: dict[str, str]) -> dict[str, Read]:
         # `status` has this code if it has found problems.
         return agent.command(words).returncode in ((0, 2) if words == ["status"] else (0,))
 
-    manual = pathlib.Path("src/manual/commands.md").read_text()
+    manual = agent.command(["docs", "commands"]).stdout.decode()
     names = re.findall(r"^## pannier ((?:.* )?(?:list|status|ls|members|list-peers))$", manual, re.MULTILINE)
     reads: dict[str, Read] = {name: functools.partial(succeeds, name.split()) for name in names}
     for noun, kind in {"job": "job", "alloc": "allocation", "node": "node", "eval": "evaluation", "deployment": "deployment"}.items():

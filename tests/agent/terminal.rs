@@ -163,8 +163,10 @@ fn the_agents_log_names_a_task_that_keeps_failing() {
 #[test]
 fn files_and_pages_are_shown_for_the_terminal_and_values_stay_whole() {
     let agent = TestAgent::start();
-    let page = Screen::of(&agent, &["docs", "glossary"]);
+    let page = Screen::of(&agent, &["docs", "concepts"]);
     assert!(!page.text.contains(".md") && page.text.lines().all(|line| line.chars().count() <= COLUMNS.into()), "{}", page.text);
+
+    assert!(agent.cli_ok(&["docs", "commands"]).contains("\n## pannier job run\n"));
 
     let value = "one two ".repeat(20);
     agent.cli_ok(&["var", "put", "motto", &format!("text={value}")]);

@@ -13,22 +13,23 @@ use super::output::{print, print_verbatim};
 use super::style::Style;
 use super::{man_pages, markdown, wrap};
 use crate::terminal::Stream;
-use pannier_manual::{PAGES, Page};
+use pannier_manual::{PAGES, Page, Section};
 
-/// Read the manual
+/// Read or search the manual
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier docs
   pannier docs getting-started
   pannier docs network
+  pannier docs stop a job
   pannier docs jobs | grep -A9 periodic
 
 On a terminal, a page goes through $PAGER or `less`, and a link shows its page in brackets. A pipe gets the Markdown.")]
 pub struct DocsArgs {
-    /// Name of the page, or a part of it; without it, all pages are listed
+    /// Name of a page or a part of it, or words to search for; without it, all pages are listed
     #[arg(value_name = "TOPIC")]
-    topic: Option<String>,
+    topic: Vec<String>,
     /// Write a man page for each command into this directory, as the packages have them
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "topic")]
     man: Option<PathBuf>,
@@ -40,25 +41,48 @@ impl DocsArgs {
             man_pages::write(command, &directory).with_context(|| format!("cannot write to {}", directory.display()))?;
             return Ok(Exit::Ok);
         }
-        let Some(topic) = self.topic else {
+        let topic = self.topic.join(" ");
+        if topic.is_empty() {
             print(&contents())?;
-            return Ok(Exit::Ok);
-        };
-        match pannier_manual::find(&topic) {
-            Ok(page) => show(&page.text())?,
-            Err(missing) if missing.near.is_empty() => bail!("the manual has no page {topic:?}; `pannier docs` lists all pages"),
-            Err(missing) => bail!("the manual has no page {topic:?}; similar pages:\n{}", titles(missing.near)),
+        } else {
+            show(&look_up(&topic)?)?;
         }
         Ok(Exit::Ok)
     }
 }
 
+/// The page with this name, or else the result of a search, as Markdown.
+fn look_up(topic: &str) -> anyhow::Result<String> {
+    if let Some(page) = pannier_manual::find(topic) {
+        return Ok(page.text());
+    }
+    if let [best, others @ ..] = &pannier_manual::search(topic)[..] {
+        return Ok(search_result(best, others));
+    }
+    let similar = pannier_manual::similar(topic);
+    if similar.is_empty() {
+        bail!("the manual has nothing about {topic:?}; `pannier docs` lists all pages");
+    }
+    bail!("the manual has nothing about {topic:?}; similar pages:\n{}", titles(similar))
+}
+
+fn search_result(best: &Section, others: &[Section]) -> String {
+    let mut text = format!("# {}\n\nFrom `pannier docs {}`:\n\n{}\n", best.heading, best.page.name, best.text.trim());
+    if !others.is_empty() {
+        text += "\n## More results\n\n";
+    }
+    for section in others {
+        text += &format!("- {}, in `pannier docs {}`\n", section.heading, section.page.name);
+    }
+    text
+}
+
 fn contents() -> String {
     let mut text = String::new();
-    for (heading, pages) in pannier_manual::sections() {
-        text += &format!("{heading}:\n{}\n\n", titles(pages));
+    for (topic, pages) in pannier_manual::topics() {
+        text += &format!("{topic}:\n{}\n\n", titles(pages));
     }
-    text + "`pannier docs TOPIC` shows a page."
+    text + "`pannier docs NAME` shows a page. Other words are searched for: `pannier docs stop a job`."
 }
 
 fn titles(pages: impl IntoIterator<Item = &'static Page>) -> String {

@@ -5,8 +5,8 @@ use clap::CommandFactory as _;
 use crate::Cli;
 use pannier_manual::PAGES;
 
-/// These pages name versions as the origin of an upgrade, of a test or of a measurement.
-const PAGES_WITH_VERSIONS: [&str; 4] = ["changelog", "upgrades", "contributing", "measurements"];
+/// These pages name versions as the origin of an upgrade or of a measurement.
+const PAGES_WITH_VERSIONS: [&str; 3] = ["changelog", "upgrades", "measurements"];
 
 /// A number such as 0.17 is a version after these words, unless a unit follows.
 const WORDS_BEFORE_VERSIONS: [&str; 11] = ["pannier", "version", "release", "before", "since", "until", "than", "from", "of", "in", "to"];

@@ -9,10 +9,11 @@ use pannier_jobspec::VariableSources;
 use pannier_jobspec::schema::reference;
 
 const README: &str = include_str!("../../../README.md");
+const CONTRIBUTING: &str = include_str!("../../CONTRIBUTING.md");
 
 /// The texts that are checked, with their names.
 fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PAGES.iter().map(|page| (page.name, &*page.text().leak())).chain([("README", README)])
+    PAGES.iter().map(|page| (page.name, &*page.text().leak())).chain([("README", README), ("CONTRIBUTING", CONTRIBUTING)])
 }
 
 /// The code blocks of a language, each with the number of its first line.
@@ -134,53 +135,26 @@ fn shell_lines_are_split_into_commands() {
 fn the_contents_name_every_page() {
     let contents = contents();
     assert!(PAGES.iter().all(|page| contents.contains(&page.title())), "{contents}");
-    for page in PAGES {
+    for page in PAGES.iter().filter(|page| page.name != "commands") {
         assert!(README.contains(&format!("(src/manual/{}.md)", page.name)), "the README does not link to {}", page.name);
     }
 }
 
-/// The help of `command` and of all commands below it. Flags of the connection are the same everywhere, and are left out.
-fn write_reference(page: &mut String, path: &str, command: &clap::Command) {
-    let commands = command.get_subcommands().filter(|command| !command.is_hide_set());
-    for command in commands {
-        let path = format!("{path} {}", command.get_name());
-        if command.has_subcommands() {
-            write_reference(page, &path, command);
-            continue;
-        }
-        let hide = |flag: clap::Arg| if flag.get_help_heading() == Some("Connection") { flag.hide(true) } else { flag };
-        let mut shown = command.clone().mut_args(hide).disable_help_flag(true).bin_name(&path).term_width(120);
-        page.push_str(&format!("\n## {path}\n\n{}", code_block(&mut shown)));
-    }
-}
-
-fn code_block(command: &mut clap::Command) -> String {
-    let help = command.render_help().to_string();
-    format!("```text\n{}\n```\n", help.trim().lines().map(str::trim_end).collect::<Vec<_>>().join("\n"))
-}
-
 #[test]
-fn the_command_reference_is_up_to_date() {
-    let connection = clap::Command::new("pannier").disable_help_flag(true).help_template("{all-args}").term_width(120);
-    let mut page = format!(
-        "# Commands and their flags\n\n\
-         This page is generated from the help of each command. Long flags take one dash or two. Commands that talk to an agent\n\
-         also have these flags:\n\n{}",
-        code_block(&mut <crate::connection::Connection as clap::Args>::augment_args(connection))
-    );
-    write_reference(&mut page, "pannier", &Cli::command());
-    assert_generated("commands", &page);
+fn words_that_name_no_page_show_the_best_section() {
+    assert!(look_up("jobs").unwrap().starts_with("# Jobs"));
+    let result = look_up("stop a job").unwrap();
+    assert!(result.contains("From `pannier docs jobs`") && result.contains("pannier job stop"), "{result}");
+    assert!(result.contains("\n## More results\n\n- "), "{result}");
+    assert!(look_up("jbos").unwrap_err().to_string().contains("similar pages:\n  jobs "));
 }
 
 #[test]
 fn the_job_reference_is_up_to_date() {
-    assert_generated(reference::NAME, &reference::page());
-}
-
-fn assert_generated(name: &str, page: &str) {
+    let (name, page) = (reference::NAME, reference::page());
     let path = format!("{}/../../manual/{name}.md", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("PANNIER_BLESS").is_some() {
-        std::fs::write(&path, page).unwrap();
+        std::fs::write(&path, &page).unwrap();
     }
     assert!(std::fs::read_to_string(path).unwrap() == page, "src/manual/{name}.md is out of date (PANNIER_BLESS=1 writes it)");
 }

@@ -17,6 +17,7 @@ mod bundle;
 mod certificates;
 mod cluster;
 mod command_groups;
+mod command_reference;
 mod compatibility;
 mod completion;
 mod compose;
@@ -276,6 +277,7 @@ pub fn main(
     check_drivers: CheckDrivers,
     repairs: Repairs,
 ) -> ExitCode {
+    pannier_manual::COMMAND_REFERENCE.get_or_init(|| command_reference::text);
     let mut argv: Vec<_> = std::env::args_os().collect();
     if argv.get(1).is_some_and(|word| word == completion::REQUEST) {
         return exit_code(completion::answer(Cli::command(), &argv[2..]));

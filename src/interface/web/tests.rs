@@ -459,5 +459,6 @@ async fn the_topology_marks_a_job_in_clusters_of_any_size() {
 #[tokio::test]
 async fn the_manual_can_be_searched() {
     let (_, page) = get(&State::default(), "/ui/docs?q=Cloud-Init").await;
-    assert!(page.contains("/ui/docs/virtual-machines") && !page.contains("/ui/docs/backup"), "{page}");
+    let first_result = page.split("href=\"/ui/docs/").nth(1).unwrap();
+    assert!(first_result.starts_with("virtual-machines#section-") && !page.contains("/ui/docs/backup"), "{page}");
 }

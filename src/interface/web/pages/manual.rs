@@ -5,33 +5,61 @@ use pulldown_cmark::{Alignment, Event, Options, Parser, Tag, TagEnd};
 
 use crate::page_context::PageContext;
 use crate::{components, layout};
-use pannier_manual::PAGES;
+use pannier_manual::{PAGES, Section};
 
 const ADDRESS: &str = "/ui/docs";
 
-fn has_all_words(page: &str, search: &str) -> bool {
-    let page = page.to_lowercase();
-    search.to_lowercase().split_whitespace().all(|word| page.contains(word))
-}
+/// The number of words that a result shows of its section.
+const EXCERPT_WORDS: usize = 40;
 
-/// The list of the pages that contain the words of `text`.
-pub fn contents(context: &PageContext, text: &str) -> Html {
-    let pages = PAGES.iter().map(|page| (page.section, page.name, page.title(), page.text()));
-    let found: Vec<_> = pages.filter(|(.., page)| has_all_words(page, text)).collect();
+/// The list of all pages, or the sections that fit `query`.
+pub fn contents(context: &PageContext, query: &str) -> Html {
     let content = html! {
         h1 { "Manual" }
-        form class="filter" action=(ADDRESS) { input type="search" name="q" value=(text) placeholder="Text in the manual" aria-label="Text in the manual"; button { "Find" } }
-        @if found.is_empty() { (components::empty("No page contains this text.", &html! {})) }
-        @for (heading, _) in pannier_manual::sections() {
-            @let pages: Vec<_> = found.iter().filter(|page| page.0 == heading).collect();
-            @if !pages.is_empty() {
-                (components::section(heading, "", &html! {}, &html! {
-                    ul class="card cells contents" { @for (_, name, title, _) in pages { li { a class="name" href={ (ADDRESS) "/" (name) } { (title) } small { "pannier docs " (name) } } } }
-                }))
-            }
-        }
+        form class="filter" action=(ADDRESS) { input type="search" name="q" value=(query) placeholder="Text in the manual" aria-label="Text in the manual"; button { "Find" } }
+        @if query.trim().is_empty() { (all_pages()) } @else { (results(&pannier_manual::search(query))) }
     };
     layout::still(context, "Manual", ADDRESS, &content)
+}
+
+fn all_pages() -> Html {
+    html! {
+        @for (topic, pages) in pannier_manual::topics() {
+            (components::section(topic, "", &html! {}, &html! {
+                ul class="card cells contents" { @for page in pages { li { a class="name" href={ (ADDRESS) "/" (page.name) } { (page.title()) } small { "pannier docs " (page.name) } } } }
+            }))
+        }
+    }
+}
+
+fn results(sections: &[Section]) -> Html {
+    if sections.is_empty() {
+        return components::empty("No page contains this text.", &html! {});
+    }
+    html! {
+        ul class="card cells results" {
+            @for section in sections {
+                li {
+                    a class="name" href={ (ADDRESS) "/" (section.page.name) "#" (anchor(&section.heading)) } { (section.heading.replace('`', "")) }
+                    small { (section.page.title()) ": " (excerpt(&section.text)) }
+                }
+            }
+        }
+    }
+}
+
+/// The first words, without markup.
+fn excerpt(markdown: &str) -> String {
+    let mut text = String::new();
+    for event in Parser::new_ext(markdown, Options::ENABLE_TABLES) {
+        match event {
+            Event::Text(part) | Event::Code(part) => text += &part,
+            Event::End(TagEnd::Link | TagEnd::Strong | TagEnd::Emphasis) | Event::Start(Tag::Link { .. }) => {}
+            _ => text.push(' '),
+        }
+    }
+    let words: Vec<&str> = text.split_whitespace().collect();
+    if words.len() > EXCERPT_WORDS { words[..EXCERPT_WORDS].join(" ") + " …" } else { words.join(" ") }
 }
 
 /// `None`: there is no such page.
@@ -112,9 +140,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_needs_all_its_words_in_any_order() {
-        assert!(has_all_words("A major upgrade of Postgres", "postgres Upgrade"));
-        assert!(!has_all_words("A major upgrade of Postgres", "postgres token"));
+    fn an_excerpt_has_the_first_words_without_markup() {
+        assert_eq!(excerpt("A [**job**](jobs.md), and\n`count`.\n\n```sh\nls\n```"), "A job, and count. ls");
+        assert_eq!(excerpt(&"a ".repeat(EXCERPT_WORDS + 1)), "a ".repeat(EXCERPT_WORDS) + "…");
     }
 
     #[test]
