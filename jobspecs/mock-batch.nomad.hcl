@@ -12,7 +12,7 @@ job "mock-batch" {
   group "pretend" {
     count = 50
 
-    # Room for the logs; fifty times the default of 300 MB would be much.
+    # Space for the logs; fifty times the default of 300 MB would be much.
     ephemeral_disk {
       size = 110
     }

@@ -1,4 +1,4 @@
-# Shares, whole cores, and memory with room above its reservation.
+# Shares, whole cores, and memory that may grow above its reservation.
 job "resources" {
   group "mixed" {
     ephemeral_disk {

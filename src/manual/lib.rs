@@ -195,7 +195,8 @@ mod tests {
                 let linked = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
                 assert!(linked.exists(), "{name} links to {target}");
                 if !section.is_empty() {
-                    let exists = std::fs::read_to_string(linked).unwrap().lines().any(|line| line.starts_with('#') && anchor(line) == section);
+                    let exists =
+                        std::fs::read_to_string(linked).unwrap().lines().any(|line| line.starts_with('#') && anchor(line) == section);
                     assert!(exists, "{name} links to {target}, which is no heading");
                 }
             }

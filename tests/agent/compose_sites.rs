@@ -140,7 +140,7 @@ fn a_declared_value_applies_until_the_site_has_its_own() {
     let image = directory.path().join("image.tar");
     write_image(&image, "till:1", &json!({"Cmd": ["sh"]}));
     agent.cli_ok(&["image", "import", image.to_str().expect("UTF-8")]);
-    agent.wait("the box", || agent.get("/v1/nodes")[0]["Status"] == "ready");
+    agent.wait("the node", || agent.get("/v1/nodes")[0]["Status"] == "ready");
     agent.cli_ok(&["node", "site", "-set", "north", agent.get("/v1/nodes")[0]["ID"].as_str().expect("an id")]);
     let up = |names: &[&str]| {
         let till = json!({
@@ -178,7 +178,7 @@ fn what_waits_for_a_window_names_the_command_that_ends_the_wait() {
     let image = directory.path().join("image.tar");
     write_image(&image, "till:1", &json!({"Cmd": ["sh"]}));
     agent.cli_ok(&["image", "import", image.to_str().expect("UTF-8")]);
-    agent.wait("the box", || agent.get("/v1/nodes")[0]["Status"] == "ready");
+    agent.wait("the node", || agent.get("/v1/nodes")[0]["Status"] == "ready");
     let node = agent.get("/v1/nodes")[0]["ID"].as_str().expect("an id").to_owned();
     agent.cli_ok(&["node", "site", "-set", "north", &node]);
     let closed_hour = (Timestamp::now().seconds() / 3600 + 12) % 24;

@@ -265,7 +265,7 @@ fn what_has_no_place_does_not_hold_up_the_command() {
     let said = String::from_utf8_lossy(&ended.stdout).into_owned();
     assert_eq!(ended.status.code(), Some(2), "{said}");
     assert!(started.elapsed().as_secs() < 20, "it does not wait for the deadline: {said}");
-    for text in ["waits for room: 1 of 2 allocations are healthy", "pannier job explain pair", "pannier deployment status -monitor"] {
+    for text in ["waits for capacity: 1 of 2 allocations are healthy", "pannier job explain pair", "pannier deployment status -monitor"] {
         assert!(said.contains(text), "{text}: {said}");
     }
 }

@@ -90,7 +90,7 @@ fn a_canary_waits_until_it_is_promoted() {
     agent.cli_ok(&["job", "run", "-var", "version=3", spec]);
     let third = latest(&agent, "canary")["ID"].as_str().expect("an id").to_owned();
     let text = agent.cli_ok(&["deployment", "fail", &third]);
-    assert!(text.contains("goes back to version 1"), "{text}");
+    assert!(text.contains("rolls back to version 1"), "{text}");
     agent.wait("the way back", || latest(&agent, "canary")["Status"] == "successful" && latest(&agent, "canary")["ID"] != third);
     agent.wait("the canary to end", || agent.count("canary", "running") == 4);
 }

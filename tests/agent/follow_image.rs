@@ -121,7 +121,7 @@ fn a_job_follows_its_tag_and_another_is_only_told() {
     agent.wait("the failure", || agent.cli_ok(&["job", "status", "web"]).contains("cannot be checked: on node"));
     registry.launch();
     agent.wait("the registry", || tag(&agent, "web")["Error"] == "");
-    assert!(agent.cli_ok(&["job", "status", "web"]).contains("was reverted; the job waits until the tag moves"));
+    assert!(agent.cli_ok(&["job", "status", "web"]).contains("was rolled back; the job waits until the tag moves"));
     wait_deployed(&agent, "web", 3, "two");
 
     agent.cli_ok(&["job", "stop", "-detach", "told"]);

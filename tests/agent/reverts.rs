@@ -114,7 +114,7 @@ fn a_wrong_tag_stops_nothing_runs_no_migration_and_the_servers_restore_the_varia
     let release = &history[0]["Release"];
     assert!(release["Images"].to_string().contains("app:1@sha256:") && release["Changes"].to_string().contains("app:typo"), "{release}");
     let (is_done, text) = revert(&project, &["shop"]);
-    assert!(is_done && text.contains("already gone back"), "{text}");
+    assert!(is_done && text.contains("already been rolled back"), "{text}");
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn unused_images_make_room_for_the_next_one_and_an_image_that_cannot_fit_is_refu
         assert_eq!(agent.count(&format!("v{version}"), "complete"), 1, "{allocation}");
     }
     let refused = run_with_image(7, 200);
-    assert!(refused.contains("has no room for 20"), "{refused}");
+    assert!(refused.contains("has no space for 20"), "{refused}");
     assert!(directory_of(&agent, "v1").exists(), "a hopeless write costs no allocation");
     assert_eq!(SMALL.output(&agent, "imported", "echo up"), "up\n", "an image that exists nowhere else stays");
 }
@@ -86,7 +86,7 @@ fn a_refused_update_says_what_fills_the_disk_and_goes_on_when_there_is_room() {
     let image = push_zeros(&agent, &registry, 2, 90);
     agent.run_job(&SERVICE.job("till", "echo new; exec sleep 999").replace("example/shell:1", &image));
     // The filler is in the data directory.
-    let names_cause = |text: &str| text.contains("has no room for 9") && text.contains("of agent files");
+    let names_cause = |text: &str| text.contains("has no space for 9") && text.contains("of agent files");
     agent.wait("the condition", || disk_condition(&agent).is_some_and(|condition| names_cause(&condition.to_string())));
     assert_eq!(disk_condition(&agent).unwrap()["Jobs"][0]["ID"], "till");
     for shown in [agent.cli_ok(&["status"]), agent.cli_ok(&["job", "status", "till"]), node_status(&agent)] {
@@ -178,12 +178,12 @@ fn an_upload_that_cannot_fit_costs_no_results() {
     let input = agent.dir.path().join("input");
     fs::write(&input, vec![1; 40 << 20]).unwrap();
     let refused = agent.cli(&["batch", "run", "-image", "example/shell:1", "-input", input.to_str().unwrap(), "--", "true", ":::", "a"]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("has no room for 40.0 MiB"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("has no space for 40.0 MiB"), "{refused:?}");
     // Without a length, only the end of the disk shows that it does not fit.
     let address = format!("{}/v1/inputs", agent.address());
     let chunked = ["--silent", "--show-error", "--noproxy", "*", "--header", "Transfer-Encoding: chunked", "--upload-file"];
     let refused = std::process::Command::new("curl").args(chunked).arg(&input).arg(address).output().unwrap();
-    assert!(String::from_utf8_lossy(&refused.stdout).contains("has no room for"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stdout).contains("has no space for"), "{refused:?}");
     assert!(has_result(&agent, &results[0]));
 }
 
@@ -273,7 +273,7 @@ fn an_artifact_that_cannot_be_unpacked_leaves_the_floor_to_the_tasks() {
 
     let filler = disk.leave_mib(100);
     let events = with_artifact.run(&agent, "refused", "true").unwrap_err();
-    assert!(events.contains("has no room for 90"), "{events}");
+    assert!(events.contains("has no space for 90"), "{events}");
     fs::remove_file(filler).unwrap();
     assert_eq!(with_artifact.output(&agent, "placed", "ls /local"), "zeros\n");
 }

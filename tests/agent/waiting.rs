@@ -314,7 +314,7 @@ fn a_check_that_never_passes_is_named_with_the_deadline() {
     assert_eq!(exit_code(&agent, &mut child), Some(1));
     let text = said(&agent);
     assert!(
-        text.contains("the check \"alive\" of service \"web\" fails: ") && text.contains("refused") && text.contains("reverted"),
+        text.contains("the check \"alive\" of service \"web\" fails: ") && text.contains("refused") && text.contains("rolled back"),
         "{text}"
     );
 }

@@ -136,5 +136,5 @@ fn a_push_goes_to_another_node_if_the_first_has_no_room() {
     let pushed = push(&cluster, "till:1", 6 << 20);
     assert!(pushed.contains("to c2:"), "{pushed}");
     let node = format!("/v1/node/{}", cluster.node_id("c1"));
-    cluster.wait("the report of the full node", |cluster| cluster.get(&node).to_string().contains("has no room for"));
+    cluster.wait("the report of the full node", |cluster| cluster.get(&node).to_string().contains("has no space for"));
 }

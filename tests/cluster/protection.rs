@@ -101,9 +101,9 @@ fn a_box_has_only_the_routes_and_keys_of_its_site() {
 
     let id = cluster.node_id("box");
     cluster.cli("s1", &["node", "site", "-set", "shop-1", &id]);
-    cluster.wait("the box to keep only its own key", |cluster| stored(cluster, "box") == (1, false, false));
+    cluster.wait("the node to keep only its own key", |cluster| stored(cluster, "box") == (1, false, false));
     assert_eq!(stored(&cluster, "c1"), (2, true, true));
-    cluster.wait("the routes of the box", |cluster| status(cluster, "box", HOST, "/admin") == 503);
+    cluster.wait("the routes of the node", |cluster| status(cluster, "box", HOST, "/admin") == 503);
     assert!(cluster.agent("box").inside(|| serves(80, HOST, "till")));
     assert_eq!(cluster.curl("box", &["-sk", "--resolve", "till.internal:443:127.0.0.1", "https://till.internal/"]), "till");
 

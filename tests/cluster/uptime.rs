@@ -48,7 +48,7 @@ fn maintenance_moves_volumes_and_changes_nothing_if_a_service_would_suffer() {
         ledger.cluster.wait("the job", |cluster| cluster.running(job).len() == 1);
     }
     let refusal = ledger.attempt(&["node", "maintenance", node]).unwrap_err();
-    assert!(refusal.contains("has no room") && refusal.contains("without its sticky disk"), "{refusal}");
+    assert!(refusal.contains("does not fit on other nodes") && refusal.contains("without its sticky disk"), "{refusal}");
     assert!(ledger.nodes()[0] == node && ledger.list("/v1/nodes").iter().all(|row| row["SchedulingEligibility"] == "eligible"));
 
     ledger.must(&["job", "stop", "-detach", "pinned", "sticky"]);

@@ -141,7 +141,7 @@ fn a_database_moves_by_command_and_by_drain_and_stays_after_a_failure() {
     fs::create_dir(directory.join("_mkdir")).and_then(|()| fs::write(directory.join("_mkdir/starts"), counter)).expect("a copy");
     let filler = disk.fill();
     let refusal = cluster.cli_refused("s1", &["volume", "move", "db", "c2"]);
-    assert!(refusal.contains("has no room for") && latest(&cluster)["HoldTime"] == 0, "{refusal}");
+    assert!(refusal.contains("has no space for") && latest(&cluster)["HoldTime"] == 0, "{refusal}");
     fs::remove_file(filler).expect("the filler");
     let gate = start_gated(&cluster, "c1", "c2");
     wait_for_phase(&mut cluster, "stopping");

@@ -92,7 +92,7 @@ settings! {
         pub gc_parallel_destroys: u16 = GarbageOptions::default().parallel_removals;
         /// Size of the log archive in MiB; by default 5 % of the disk.
         pub log_archive_mb: Option<u64> = None;
-        /// Size of all kept results in MiB; by default while the disk has room.
+        /// Size of all kept results in MiB; by default while the disk has space.
         pub result_archive_mb: Option<u64> = None;
         /// How long the output and the result files of a run are kept.
         pub result_retention: Duration = GarbageOptions::default().result_retention;

@@ -93,7 +93,7 @@ async fn check_that_it_works(path: &Path) -> Result<(), ProgramRefused> {
 fn failed(what: &'static str) -> impl Fn(io::Error) -> ProgramRefused {
     move |error| {
         let advice = match error.kind() {
-            io::ErrorKind::StorageFull => "; the disk of the installed program needs room for the new one and for a copy of the old one",
+            io::ErrorKind::StorageFull => "; the disk of the installed program needs space for the new one and for a copy of the old one",
             _ => "",
         };
         ProgramRefused(format!("the program {what}, and nothing has changed: {error}{advice}"))

@@ -102,7 +102,7 @@ pub enum SourceOwner {
 /// What a user has confirmed for one sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncOptions {
-    /// Accepts an older commit, and also applies the files of drifted and reverted jobs.
+    /// Accepts an older commit, and also applies the files of drifted and rolled-back jobs.
     pub force: bool,
     /// Lets jobs start on empty volumes in place of volumes with data.
     pub start_empty: bool,

@@ -135,7 +135,7 @@ impl<'a> ServiceProgress<'a> {
             Absence::Outdated => "running, not updated yet",
             Absence::OutdatedAndStopped => "stopped, not updated yet",
             Absence::Downloading if let Some(cause) = self.job.rollout().and_then(|rollout| rollout.without_room.get(self.name())) => {
-                return Some(format!("running, and the new image waits for room ({cause})"));
+                return Some(format!("running, and the new image waits for disk space ({cause})"));
             }
             Absence::Downloading => "running, downloading the new image",
             Absence::Held => "not updated, because its node is on hold",

@@ -245,11 +245,11 @@ mod tests {
             namespace: "default".into(),
             name: instance.into(),
             status: MoveStatus::Waiting,
-            status_description: "the target has no room".into(),
+            status_description: "the target has no capacity".into(),
             ..InstanceMove::default()
         };
         let moves = [waiting("shop.web[0]"), waiting("shop.web[1]")];
-        assert_eq!(new_waits(&[], &moves), "Waiting: shop.web[0]: the target has no room\n");
+        assert_eq!(new_waits(&[], &moves), "Waiting: shop.web[0]: the target has no capacity\n");
         assert_eq!(new_waits(&moves, &moves), "");
     }
 

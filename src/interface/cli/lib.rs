@@ -157,7 +157,7 @@ enum ClientCommand {
     /// Show the nodes of the cluster, and drain them for maintenance
     #[command(subcommand, after_help = "Examples:\n  pannier node status\n  pannier node status -self")]
     Node(nodes::NodeCommand),
-    /// Show the sites of a fleet, and replace their boxes
+    /// Show the sites of a fleet, and replace their nodes
     #[command(subcommand, after_help = "Examples:\n  pannier site list\n  pannier site status shop-17")]
     Site(sites::SiteCommand),
     /// Push container images to the cluster, and manage those of a node

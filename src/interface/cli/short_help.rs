@@ -13,7 +13,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("batch", "Run a command for many lines of input"),
     ("compose", "Deploy a Compose project: up, ps, logs, exec, rollback"),
     ("node", "Show the machines, and empty one for maintenance"),
-    ("site", "Show the sites of a fleet, and replace their boxes"),
+    ("site", "Show the sites of a fleet, and replace their nodes"),
     ("volume", "Back up, restore and move data"),
     ("ui", "Open the web interface"),
     ("docs", "Read getting-started, first-site, first-fleet or first-batch"),

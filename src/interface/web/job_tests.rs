@@ -237,7 +237,7 @@ async fn versions_say_what_became_of_them_and_broken_ones_are_not_offered() {
             "Failed due to progress deadline",
         ],
     );
-    let offered: Vec<u64> = (0..6).filter(|number| page.contains(&format!("Go back to version {number}"))).collect();
+    let offered: Vec<u64> = (0..6).filter(|number| page.contains(&format!("Roll back to version {number}"))).collect();
     assert_eq!(offered, [0, 2, 3]);
     assert_says(&open(&state, "/ui/jobs/shop@default").await, &["v1 failed, rolled back image 2 token \"ci\""]);
 }

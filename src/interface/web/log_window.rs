@@ -89,7 +89,7 @@ impl Reader<'_> {
         match &page {
             Ok(page) => {
                 gaps.extend(page.missing_nodes.iter().map(|node| format!("Node {} {}.", node.name, node.reason)));
-                gaps.extend((!page.dropped_until.is_empty()).then(|| "Older lines were deleted for lack of room.".to_owned()));
+                gaps.extend((!page.dropped_until.is_empty()).then(|| "Older lines were deleted for lack of disk space.".to_owned()));
                 gaps.extend((page.damaged_parts > 0).then(|| "A part of an archive is damaged.".to_owned()));
             }
             Err(error) => drop(gaps.insert(format!("The logs cannot be read: {}.", error.message))),

@@ -77,7 +77,7 @@ impl InstallError {
                 io::ErrorKind::PermissionDenied if !Uid::effective().is_root() => {
                     "permission denied: put `sudo` before the command, or choose a directory of your own with -bin-dir".to_owned()
                 }
-                io::ErrorKind::StorageFull => "the disk is full: make room, and run the command again".to_owned(),
+                io::ErrorKind::StorageFull => "the disk is full: free some space, and run the command again".to_owned(),
                 _ => error.to_string(),
             };
             Self::File { path, problem }

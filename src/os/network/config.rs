@@ -92,7 +92,10 @@ impl NetworkConfig {
             ));
         }
         if self.subnet.prefix_len() > 30 {
-            return invalid(format!("the bridge's subnet {} has no room for allocations; use a prefix of /30 or shorter", self.subnet));
+            return invalid(format!(
+                "the bridge's subnet {} has no addresses for allocations; use a prefix of /30 or shorter",
+                self.subnet
+            ));
         }
         if let Some(mtu) = self.mtu.filter(|mtu| *mtu < self.min_mtu() || mtu > MTU_RANGE.end()) {
             return invalid(format!("the bridge's MTU {mtu} must be between {} and {}", self.min_mtu(), MTU_RANGE.end()));
@@ -158,7 +161,7 @@ mod tests {
         };
         assert!(refused(|config| config.bridge = "a\" accept".into()).contains("must start with a letter"));
         assert!(refused(|config| config.bridge = "a-bridge-with-a-long-name".into()).contains("at most 15"));
-        assert!(refused(|config| config.subnet = "10.0.0.0/31".parse().unwrap()).contains("no room"));
+        assert!(refused(|config| config.subnet = "10.0.0.0/31".parse().unwrap()).contains("no addresses"));
         assert!(refused(|config| config.mtu = Some(100)).contains("between 576 and 65535"));
         assert!(refused(|config| config.subnet_v6 = Some("fd00::/120".parse().unwrap())).contains("as many addresses"));
     }

@@ -11,7 +11,7 @@ pub enum BackupError {
     InvalidTarget(String),
     #[error("{target} cannot be used: {reason}")]
     Target { target: String, reason: String },
-    #[error("{0} is full: make room there")]
+    #[error("{0} is full: free space there")]
     Full(String),
     #[error("there are no backups at {0}")]
     NoRepository(String),

@@ -77,7 +77,7 @@ pub enum Cause {
     #[error(transparent)]
     NoRoom(#[from] Refusal),
     /// A layer was unpacked before the disk was asked for room, and has reached the floor.
-    #[error("the node's disk has no room for a layer of {}", human_size(.0.bytes))]
+    #[error("the node's disk has no space for a layer of {}", human_size(.0.bytes))]
     DoesNotFit(LayerSize),
     /// The servers or another node cannot be reached.
     #[error("{0}")]

@@ -61,7 +61,7 @@ pub fn check_room_for_preparation(directory: &Path, bytes: u64) -> io::Result<()
     if room::fits_cache(directory, bytes) {
         return Ok(());
     }
-    Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for files that only save work"))
+    Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no space for files that only save work"))
 }
 
 /// Writes the result to `target`. The file is empty if the result is no smaller than the stored original.

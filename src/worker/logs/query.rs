@@ -79,7 +79,7 @@ pub struct Page {
     pub runs: Vec<Run>,
     /// How many parts of the archive could not be read.
     pub damaged: usize,
-    /// Lines of the range up to this time were deleted for lack of room.
+    /// Lines of the range up to this time were deleted for lack of disk space.
     pub dropped_until: Option<Timestamp>,
 }
 

@@ -280,7 +280,7 @@ pub enum StartError {
     /// The link or the source of an image is away. The next attempt continues the download.
     #[error("{0}")]
     Unreachable(String),
-    /// The disk has no room for the image.
+    /// The disk has no space for the image.
     #[error("{0}")]
     NoRoom(String, Refusal),
 }

@@ -188,7 +188,7 @@ fn a_service_that_cannot_run_on_the_target_returns_with_its_data_and_the_mainten
     let id = text(&cluster.running("db")[0]["ID"]);
     cluster.wait("the data of both starts", |cluster| cluster.cli("s1", &["alloc", "logs", &id]) == "start\nstop\nstart\n");
     let report = format!("/v1/node/{}/maintenance", cluster.node_id("c1"));
-    cluster.wait("the cause", |cluster| cluster.get(&report).to_string().contains("has gone back with its newest data"));
+    cluster.wait("the cause", |cluster| cluster.get(&report).to_string().contains("has moved back with its newest data"));
     assert_eq!(cluster.get("/v1/volume/host/db/moves").as_array().map(Vec::len), Some(2));
 }
 

@@ -77,7 +77,7 @@ fn a_release_sends_what_has_changed_and_without_its_base_continues_after_a_cut_l
     let mut up = command.stdout(Stdio::null()).spawn().unwrap();
     shops.wait("half of the layer", || received(&shops) - before > BYTES_BEFORE_CUT);
     shops.cluster.cut_off("c1");
-    shops.wait("the server to give the box up", || shops.cluster.node_status("c1") != "ready");
+    shops.wait("the server to give the node up", || shops.cluster.node_status("c1") != "ready");
     assert_eq!(shops.cluster.agent("c1").task_pids(), tasks, "nothing stops before its successor is there");
     shops.cluster.heal("c1");
 

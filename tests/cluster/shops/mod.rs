@@ -67,7 +67,7 @@ impl Shops {
         let token = self.cluster.join_token("client", &["-site", site]);
         let server = self.cluster.agent("s1").ip.clone();
         self.cluster.launch(name, &[&["-join", server.as_str(), "-token", token.as_str()], flags].concat());
-        self.wait("the box to be ready", || self.cluster.node_status(name) == "ready");
+        self.wait("the node to be ready", || self.cluster.node_status(name) == "ready");
     }
 
     /// Pushes an image with busybox and these files in one layer.
@@ -126,7 +126,7 @@ impl Shops {
     fn wait_for_box(&self, site: &str, name: &str, state: &str) {
         let id = self.cluster.node_id(name);
         let is_meant = |row: &Value| row["NodeID"] == id && row["State"] == state;
-        self.wait(&format!("{name} to be {state}"), || self.site(site)["Boxes"].as_array().into_iter().flatten().any(is_meant));
+        self.wait(&format!("{name} to be {state}"), || self.site(site)["Nodes"].as_array().into_iter().flatten().any(is_meant));
     }
 
     /// The directory of the site's only volume.

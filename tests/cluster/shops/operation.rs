@@ -23,7 +23,7 @@ fn a_bad_setting_goes_back_and_commands_and_tables_tell_two_sites_apart() {
         shops.join(name, site, &["-node", "counter", "-memory-total-mb", "256"]);
         set_printer(&shops, site, &format!("{site}-1"));
     }
-    assert!(shops.cli(&["node", "status"]).contains(&shops.cluster.agent("c2").mac()), "the label of a box tells it apart");
+    assert!(shops.cli(&["node", "status"]).contains(&shops.cluster.agent("c2").mac()), "the label of a node tells it apart");
     shops.push("till:1", &[]);
     let mut services = json!({"till": service_with_data(TILL)});
     services["till"]["x-pannier"] = json!({"site_env": ["PRINTER"]});
@@ -31,7 +31,7 @@ fn a_bad_setting_goes_back_and_commands_and_tables_tell_two_sites_apart() {
         services[name] = service("exec sleep 600");
     }
     shops.up(&services, &json!({"state": {}}));
-    shops.wait("five services on each box", || shops.cluster.running("shop-global").len() == 10);
+    shops.wait("five services on each node", || shops.cluster.running("shop-global").len() == 10);
     let wait_for_health = |site: &str, health: &str| shops.wait(&format!("{site} to be {health}"), || shops.site(site)["Health"] == health);
 
     let refusal = shops.cluster.cli_refused("s1", &["compose", "-p", "shop", "exec", "-T", "--node", "counter", "till", "sh", "-c", ":"]);

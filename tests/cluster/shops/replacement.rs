@@ -79,7 +79,7 @@ fn a_new_box_waits_for_the_backup_of_a_dead_one_and_takes_the_newest_data_from_a
 
     // This replacement is ordered before its box exists, and the till sells until then.
     let said = shops.cli(&["site", "replace", "-yes", "north"]);
-    assert!(said.contains("from the old box"), "{said}");
+    assert!(said.contains("from the old node"), "{said}");
     let token = said.split_whitespace().skip_while(|word| *word != "-token").nth(1).expect("a command with a token");
     sell(&shops, "tea");
     shops.cluster.join("c3", token.trim_matches('\''));

@@ -71,7 +71,7 @@ fn a_shop_sells_through_the_loss_of_the_only_server_and_of_another_box() {
     shops.wait_for_box_row("north", "ready");
     let on_north =
         |words: &[&str]| crash::output(shops.cluster.agent("s1").within(program()).args(["node", "exec", "-site", "north"]).args(words));
-    shops.wait("a shell on the box", || on_north(&["sh", "-c", "exit 7"]).status.code() == Some(7));
+    shops.wait("a shell on the node", || on_north(&["sh", "-c", "exit 7"]).status.code() == Some(7));
 
     advice += &shops.cli(&["status"]);
     advice += &shops.cli(&["site", "status", "south"]);
@@ -90,11 +90,11 @@ fn a_shop_sells_through_the_loss_of_the_only_server_and_of_another_box() {
         }
     }
     let alerts = || shops.cluster.get("/v1/alerts").to_string();
-    shops.wait("the alert of the box that has no successor yet", || alerts().contains("of site south"));
+    shops.wait("the alert of the node that has no successor yet", || alerts().contains("of site south"));
 
     shops.cluster.join("c3", &token);
     shops.wait_for_box("south", "c3", "ready");
-    shops.wait("the till of the new box", || shops.exec("south", "till", ":").is_some());
+    shops.wait("the till of the new node", || shops.exec("south", "till", ":").is_some());
     assert!(shops.volume_directory("south").starts_with(shops.cluster.agent("c3").dir()));
     shops.wait("the end of the alert", || !shops.cluster.get("/v1/alerts").to_string().contains("of site south"));
     shops.wait("the first container", || shops.exec("north", "till", "busybox stat -c %y /proc/1").as_ref() == Some(&first_container));
@@ -152,6 +152,6 @@ impl Shops {
     /// Unlike [`Shops::wait_for_box`], it asks nothing of the box.
     #[track_caller]
     fn wait_for_box_row(&self, site: &str, state: &str) {
-        self.wait(&format!("the box of {site} to be {state}"), || self.site(site)["Boxes"][0]["State"] == state);
+        self.wait(&format!("the node of {site} to be {state}"), || self.site(site)["Nodes"][0]["State"] == state);
     }
 }

@@ -57,7 +57,7 @@ impl StopReason {
             Self::NodeUnfit => "alloc stopped since its node no longer fits the job",
             Self::VolumeTaken => "alloc stopped for an operation on its volume",
             Self::AddressChanged => "alloc is replaced since its node has another address",
-            Self::Reverted => "alloc stopped since its node goes back to its last healthy version",
+            Self::Reverted => "alloc stopped since its node rolls back to its last healthy version",
         }
     }
 

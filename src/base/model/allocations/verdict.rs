@@ -48,7 +48,7 @@ pub enum Failure {
     Overdue,
     #[error("its deployment has marked it as unhealthy")]
     Rejected,
-    #[error("no node has room for its replacement")]
+    #[error("no node has capacity for its replacement")]
     NotReplaced,
     #[error("its task {0:?} is suspended, because the lease of a volume has ended")]
     Suspended(Text),

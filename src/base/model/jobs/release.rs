@@ -22,7 +22,7 @@ pub struct Release {
     pub variables: BTreeMap<Text, OwnVariable>,
     /// The `run_once` groups that have succeeded, with their outputs.
     pub finished_steps: BTreeMap<Text, Variables>,
-    /// The finished steps of which a later version had run before a revert. They would meet a newer schema, so settings do not repeat them.
+    /// The finished steps of which a later version had run before a rollback. They would meet a newer schema, so settings do not repeat them.
     pub superseded_steps: BTreeSet<Text>,
     /// The images of the previous stable version, by group and task. Nodes keep them, so that a revert needs no registry.
     pub previous_images: BTreeMap<(Text, Text), Text>,

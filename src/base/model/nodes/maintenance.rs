@@ -96,9 +96,9 @@ pub enum DepartureError {
     #[error("the token may not move it; start the maintenance with one that has host-volume-write in its namespace")]
     Denied,
     /// With the cause, as in [`crate::volume_move::TrialStatus`].
-    #[error("{0}. It has gone back with its newest data")]
+    #[error("{0}. It has moved back with its newest data")]
     Returned(Text),
-    #[error("{cause}. It cannot go back: {obstacle}")]
+    #[error("{cause}. It cannot move back: {obstacle}")]
     CannotReturn { cause: Text, obstacle: Text },
 }
 

@@ -161,21 +161,21 @@ impl State {
             is_replacing(site) || boxes.any(|other| other != id)
         };
         let former: BTreeSet<&str> = self.volumes_of_other_sites(id, name).filter_map(|volume| volume.site.as_deref()).collect();
-        former.into_iter().find(has_other_box).map(|site| format!("the site {site} has another box"))
+        former.into_iter().find(has_other_box).map(|site| format!("the site {site} has another node"))
     }
 
     /// Why an operator must not assign the node to the site `name` now, with the ways out.
     pub fn obstacle_to_assignment(&self, id: NodeId, name: &str) -> Option<String> {
         if let Some(site) = self.site_that_replaces(id) {
             let site = quoted(&site.name);
-            return Some(format!("the box is being replaced: wait for the end of that, or run `pannier site replace -cancel {site}`"));
+            return Some(format!("the node is being replaced: wait for the end of that, or run `pannier site replace -cancel {site}`"));
         }
         let would_stop = |volume: &&Arc<Volume>| volume.is_per_node() && self.volume_users(volume).iter().any(|user| !user.is_terminal());
         let volume = self.volumes_of_other_sites(id, name).find(would_stop)?;
         let obstacle = self.obstacle_to_renaming(id, name)?;
         Some(format!(
-            "the tasks that use the volume {:?} would stop: it cannot go along with the box, because {obstacle}. Give the data to another \
-             box first with `pannier site replace -old {node} {}`. Or stop these tasks, assign the box, and then keep the data with \
+            "the tasks that use the volume {:?} would stop: it cannot go along with the node, because {obstacle}. Give the data to another \
+             node first with `pannier site replace -old {node} {}`. Or stop these tasks, assign the node, and then keep the data with \
              `pannier site add -with-data {} {node}`, or delete the volume",
             volume.name,
             quoted(volume.site.as_deref().unwrap_or_default()),
@@ -263,7 +263,7 @@ impl State {
         {
             let owner = volume.site.as_deref().unwrap_or_default();
             return Some(format!(
-                "{} is in the site {name}, but its volume {:?} has the data of the site {owner}. Give that to another box with `pannier \
+                "{} is in the site {name}, but its volume {:?} has the data of the site {owner}. Give that to another node with `pannier \
                  site replace {}`, delete it with `pannier volume delete -purge {}`, or use it here with `pannier site add -with-data \
                  {site} {id}`",
                 node.name,
@@ -276,11 +276,11 @@ impl State {
         Some(match row.replacement.as_ref().filter(|replacement| replacement.includes(node.id)) {
             Some(replacement) => {
                 let problem = replacement.problem.as_ref().map(|problem| format!(": {problem}")).unwrap_or_default();
-                format!("{} waits for the replacement of a box of the site {name}{problem}. See `pannier site status {site}`", node.name)
+                format!("{} waits for the replacement of a node of the site {name}{problem}. See `pannier site status {site}`", node.name)
             }
             None => format!(
-                "{} waits for the data of the site {name}, which is on another box. `pannier site replace {site}` brings it there; \
-                 `pannier site add {site} {id}` starts the box with empty volumes",
+                "{} waits for the data of the site {name}, which is on another node. `pannier site replace {site}` brings it there; \
+                 `pannier site add {site} {id}` starts the node with empty volumes",
                 node.name
             ),
         })

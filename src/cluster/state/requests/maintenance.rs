@@ -40,7 +40,7 @@ pub struct MaintenanceReport {
     pub obstacles: Vec<Finding>,
     /// What users will notice.
     pub warnings: Vec<Finding>,
-    /// The warnings about groups that lose some instances for lack of room.
+    /// The warnings about groups that lose some instances for lack of capacity.
     pub shortages: Vec<Finding>,
     /// What has to happen before the machine is switched off.
     pub pending: Vec<Finding>,

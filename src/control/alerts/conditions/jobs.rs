@@ -124,7 +124,7 @@ fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: 
                 (ConditionKind::RunFailed, "has a failed run", Serious)
             }
             ProblemKind::Failed => (ConditionKind::JobFailed, "has failed instances", Serious),
-            ProblemKind::Unplaced if is_in_queue(state, job) => (ConditionKind::NoCapacity, "has runs that wait for room", Harmless),
+            ProblemKind::Unplaced if is_in_queue(state, job) => (ConditionKind::NoCapacity, "has runs that wait for capacity", Harmless),
             ProblemKind::Unplaced => (ConditionKind::NoCapacity, "cannot be placed", Effect.when(is_displaced)),
             ProblemKind::Unhealthy if example.is_some_and(|example| is_write_blocked(state, example)) => {
                 (ConditionKind::ChecksFailing, "has a paused guest", Serious)

@@ -93,7 +93,7 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
         IN_MAINTENANCE.to_owned()
     } else if !state.security().admits(&Identity::client(node.id)) {
         match node.site() {
-            Some(site) => format!("it was revoked; `pannier site replace {}` gives its site another box", quoted(site)),
+            Some(site) => format!("it was revoked; `pannier site replace {}` gives its site another node", quoted(site)),
             None => format!("it was revoked; `pannier node purge {}` removes it", node.id.short()),
         }
     } else if node.is_awaited() {

@@ -67,7 +67,7 @@ pub enum Refusal {
     PurgedJob(u64),
     #[error("no earlier release has worked; `pannier compose history` lists all, and `pannier compose rollback NUMBER` restores one")]
     NoPreviousRelease,
-    #[error("release {0} has failed, and the project has already gone back; `pannier compose rollback NUMBER` goes back further")]
+    #[error("release {0} has failed, and the project has already been rolled back; `pannier compose rollback NUMBER` rolls back further")]
     AlreadyBack(u64),
     #[error(
         "service {service:?} would get its old image, but may have upgraded its data; `pannier compose rollback {release}` accepts that"

@@ -37,8 +37,11 @@ fn lack(release: &Release<'_>, local: &[&FleetInstance]) -> Option<Text> {
     if !node.is_placeable() || release.view.lacks_site_data(release.job, node) {
         return None;
     }
-    let place = node.site().map_or_else(|| "the node".to_owned(), |site| format!("the box of site {site}"));
-    Some(format!("the new version does not fit on {place} ({reason}); change the request, make room there, or raise `max_failures`").into())
+    let place = node.site().map_or_else(|| "the node".to_owned(), |site| format!("the node of site {site}"));
+    Some(
+        format!("the new version does not fit on {place} ({reason}); change the request, free resources there, or raise `max_failures`")
+            .into(),
+    )
 }
 
 fn lacking_amount(release: &Release<'_>, node: &Node, wanted: &[&TaskGroup], live: &[&Allocation]) -> Option<String> {
@@ -55,7 +58,7 @@ fn lacking_amount(release: &Release<'_>, node: &Node, wanted: &[&TaskGroup], liv
     let room = fit::subtract(node.resources.available(), staying);
     let dimension = grown.into_iter().find(|dimension| amount(asked, *dimension) > amount(room, *dimension))?;
     let [asked, room] = [asked, room].map(|request| quantity(dimension, amount(request, dimension)));
-    Some(format!("{dimension}: it asks for {asked}, and there is room for {room}"))
+    Some(format!("{dimension}: it asks for {asked}, and {room} is free"))
 }
 
 fn lacking_port(release: &Release<'_>, node: &Node, wanted: &[&TaskGroup], live: &[&Allocation]) -> Option<String> {

@@ -93,7 +93,7 @@ impl JobVolumes<'_> {
                 format!("wait until {writer} has ended"),
                 "give all writers access_mode = \"single-node-multi-writer\", if they can share the files".to_owned(),
             ],
-            Refusal::AwaitsSiteData | Refusal::OtherSite => vec!["`pannier status` names the box and the commands".to_owned()],
+            Refusal::AwaitsSiteData | Refusal::OtherSite => vec!["`pannier status` names the node and the commands".to_owned()],
             Refusal::Claimed(_) => vec![
                 format!("another volume named {name:?} on another node: `pannier volume create`"),
                 "release the claim: `pannier volume claim list`, `pannier volume claim delete ID`".to_owned(),
@@ -130,7 +130,7 @@ pub fn problem(wanted: &VolumeUse<'_>, name: &str, refusal: &Refusal) -> String 
         }
         Refusal::Mode(_) => format!("volume {name:?} does not allow this access mode"),
         Refusal::InUse(writer) => format!("volume {name:?} allows one writer, and {writer} writes to it"),
-        Refusal::AwaitsSiteData => format!("volume {name:?} is not created on a box that waits for the data of its site"),
+        Refusal::AwaitsSiteData => format!("volume {name:?} is not created on a node that waits for the data of its site"),
         Refusal::OtherSite => format!("volume {name:?} has the data of another site"),
         Refusal::Claimed(instance) => format!("volume {name:?} is claimed by {}[{instance}]", wanted.group),
     }
@@ -206,7 +206,7 @@ fn replace_box(view: &dyn StateView, volume: &Volume) -> Option<String> {
     }
     let site = quoted(volume.site.as_ref()?);
     let data = view.last_backup(volume.id).map_or_else(|| "no backup".to_owned(), |time| format!("a backup of {}", time.rfc3339()));
-    Some(format!("if the box is lost, replace it; the volume has {data}: `pannier site replace {site}`"))
+    Some(format!("if the node is lost, replace it; the volume has {data}: `pannier site replace {site}`"))
 }
 
 /// The advice to restore the newest backup, if there is one.

@@ -59,7 +59,7 @@ impl VolumeCheck<'_> {
             Obstacle::Disk(added) => format!("disk: {added} for volumes"),
             Obstacle::Quota(problem) => problem,
             Obstacle::Awaited => "its return after the recovery, for a new volume".to_owned(),
-            Obstacle::Sharing => "room for all instances that share its volumes".to_owned(),
+            Obstacle::Sharing => "capacity for all instances that share its volumes".to_owned(),
         };
         Some(UnmetRequirement::ManagedVolume(Text::from(text)))
     }

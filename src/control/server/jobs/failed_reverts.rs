@@ -37,7 +37,7 @@ enum Wait {
     Unhealthy(AllocId),
     #[error("allocation {} has not run for long enough", .0.short())]
     Observing(AllocId),
-    #[error("the reverted version has found no place")]
+    #[error("the restored version has found no place")]
     NoPlace,
 }
 
@@ -64,12 +64,12 @@ impl Controller for FailedReverts {
             self.awaits_recovery = true;
             match check_due(&state, job, deployment, Timestamp::now()) {
                 Ok(()) => due.push(job),
-                Err(reason) => debug!(namespace = %job.key.namespace, job = %job.key.id, %reason, "a failed revert waits"),
+                Err(reason) => debug!(namespace = %job.key.namespace, job = %job.key.id, %reason, "a failed rollback waits"),
             }
         }
         for job in due {
             let retried = Box::pin(server.redeploy(job, job.submitter.clone(), None)).await;
-            retried.map_err(|error| RoundError::new("a failed revert cannot continue yet", error))?;
+            retried.map_err(|error| RoundError::new("a failed rollback cannot continue yet", error))?;
         }
         Ok(())
     }

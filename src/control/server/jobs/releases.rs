@@ -102,7 +102,9 @@ impl Server {
                     let cause = match sealed.map(|sealed| self.unseal_items(state, &key, sealed)) {
                         Some(Ok(items)) if items.contains_key(item) => continue,
                         Some(Err(error)) => format!("{path}: {error}"),
-                        _ => format!("it needs the item {item:?} of the variable {path}; add it with `pannier var put`, and revert again"),
+                        _ => {
+                            format!("it needs the item {item:?} of the variable {path}; add it with `pannier var put`, and roll back again")
+                        }
                     };
                     problems.insert(format!("version {version} cannot start, so nothing was changed: {cause}"));
                 }

@@ -134,7 +134,7 @@ impl Server {
     async fn variable_changes(&self, project: &JobKey, writes: &Writes) -> Result<Vec<(Text, VariableChange)>, ServerError> {
         let state = self.store().load();
         let restored = self.restored_values(&state, project, writes).unwrap_or_else(|error| {
-            warn!(%project, %error, "the services go back, but `compose env` keeps the values of the failed release");
+            warn!(%project, %error, "the services are rolled back, but `compose env` keeps the values of the failed release");
             None
         });
         let mut changes = Vec::new();

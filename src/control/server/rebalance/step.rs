@@ -42,7 +42,7 @@ pub enum Wait {
     Drain,
     #[error("the instance is not healthy")]
     Unhealthy,
-    #[error("the target has no room")]
+    #[error("the target has no capacity")]
     NoRoom,
     #[error("the target has to download first")]
     Download,

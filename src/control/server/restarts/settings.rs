@@ -125,7 +125,7 @@ impl Controller for CorrectedSettings {
             self.awaits_revert |= revert.is_some_and(DeploymentStatus::is_active) && has_newer_settings(&state, job, now);
             if revert == Some(DeploymentStatus::Failed) && (!failed.is_empty() || has_newer_settings(&state, job, now)) {
                 let retried = server.redeploy(job, job.submitter.clone(), None).await;
-                retried.map_err(|error| RoundError::new("a failed revert cannot try its new settings yet", error))?;
+                retried.map_err(|error| RoundError::new("a failed rollback cannot try its new settings yet", error))?;
             } else if !failed.is_empty() {
                 transitions.extend(failed.into_iter().map(|allocation| (allocation, retry)));
                 evaluations.push(evaluation_of(job, EvalTrigger::AllocReschedule, now));

@@ -14,15 +14,15 @@ use pannier_util::clock::Timestamp;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("the site has no box to replace")]
+    #[error("the site has no node to replace")]
     NoOldBox,
-    #[error("several boxes could be the old one: {0}. Name it with -old, and the one that takes its place with -new")]
+    #[error("several nodes could be the old one: {0}. Name it with -old, and the one that takes its place with -new")]
     SeveralOld(String),
-    #[error("several boxes wait for the site's data: {0}. Name the new one with -new")]
+    #[error("several nodes wait for the site's data: {0}. Name the new one with -new")]
     SeveralNew(String),
-    #[error("{0} is not a box of the site, and has none of its data")]
+    #[error("{0} is not a node of the site, and has none of its data")]
     NotInSite(String),
-    #[error("the old and the new box must differ")]
+    #[error("the old and the new node must differ")]
     SameBox,
     #[error("there is no node {0}")]
     UnknownNode(String),
@@ -30,16 +30,16 @@ pub(super) enum Refusal {
     Retired(String),
     #[error("{node} belongs to the site {site}, or has its data; take it out of that site first")]
     OtherSite { node: String, site: Text },
-    #[error("the replacement of {0} with other boxes is in progress; wait for its end, or cancel it with -cancel")]
+    #[error("the replacement of {0} with other nodes is in progress; wait for its end, or cancel it with -cancel")]
     InProgress(String),
-    #[error("volume {0:?} can come neither from the old box nor from a backup. Bring that box back, or start without the data: -empty")]
+    #[error("volume {0:?} can come neither from the old node nor from a backup. Bring that node back, or start without the data: -empty")]
     NeedsEmpty(Text),
     #[error("volume {0:?} can only come from a backup, which lacks what was written since. Repeat the command, or set AcceptBackups")]
     NeedsBackups(Text),
-    #[error("the new box has a volume {0:?} of its own, which would be deleted. Repeat the command, or set AcceptDeletion")]
+    #[error("the new node has a volume {0:?} of its own, which would be deleted. Repeat the command, or set AcceptDeletion")]
     NeedsDeletion(Text),
     #[error(
-        "a box may have newer data of volume {0:?} than the cluster knows, as after a recovery. `pannier status` shows how to adopt it"
+        "a node may have newer data of volume {0:?} than the cluster knows, as after a recovery. `pannier status` shows how to adopt it"
     )]
     UnknownCopy(Text),
 }

@@ -54,7 +54,7 @@ fn remaining(state: &State, site: &Site) -> Option<ReplacementPlan> {
 
 /// The old box works again, with the volumes that it still has. The new one goes on waiting.
 pub(super) fn cancel(state: &State, site: &Site, now: Timestamp) -> Result<Vec<AnyWrite>, ServerError> {
-    let replacement = site.replacement.as_ref().ok_or_else(|| invalid("no box of the site is being replaced"))?;
+    let replacement = site.replacement.as_ref().ok_or_else(|| invalid("no node of the site is being replaced"))?;
     let mut moves = Vec::new();
     let mut writes = Vec::new();
     for volume in state.data_of_site(&site.name).filter(|volume| volume.node == replacement.old) {
@@ -71,7 +71,7 @@ pub(super) fn cancel(state: &State, site: &Site, now: Timestamp) -> Result<Vec<A
 pub(super) fn close(state: &State, site: &Site, now: Timestamp) -> Result<Vec<AnyWrite>, ServerError> {
     let name = quoted(&site.name);
     if site.replacement.is_some() {
-        return Err(invalid(format!("a box is being replaced: wait for the end of that, or run `pannier site replace -cancel {name}`")));
+        return Err(invalid(format!("a node is being replaced: wait for the end of that, or run `pannier site replace -cancel {name}`")));
     }
     let boxes = state.boxes_of_site(&site.name);
     if let Some(volume) = state.data_of_site(&site.name).find(|volume| !boxes.contains(&volume.node) && !state.is_retired(volume.node)) {
@@ -83,7 +83,7 @@ pub(super) fn close(state: &State, site: &Site, now: Timestamp) -> Result<Vec<An
         )));
     }
     if boxes.is_empty() && site.retired.is_empty() {
-        return Err(invalid("the site has no box and no data; it disappears when its deleted volumes are purged"));
+        return Err(invalid("the site has no node and no data; it disappears when its deleted volumes are purged"));
     }
     let mut next = site.clone();
     for id in boxes {
@@ -97,7 +97,7 @@ pub(super) fn add(state: &State, site: &Site, id: NodeId, with_data: bool, now: 
     let name = name_of(state, id);
     let site_name = quoted(&site.name);
     if node.site() != Some(&*site.name) || state.is_retired(id) {
-        return Err(invalid(format!("{name} is not a box of the site: run `pannier node site -set {site_name} {}` first", id.short())));
+        return Err(invalid(format!("{name} is not a node of the site: run `pannier node site -set {site_name} {}` first", id.short())));
     }
     if site.replacement.as_ref().is_some_and(|replacement| replacement.includes(id)) {
         return Err(invalid(format!(

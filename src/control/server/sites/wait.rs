@@ -15,25 +15,25 @@ pub(super) enum Wait {
 /// Something that the operator is told about.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum Obstacle {
-    #[error("the new box {0} is not ready, or has left the site")]
+    #[error("the new node {0} is not ready, or has left the site")]
     NewBoxAway(String),
-    #[error("the old box is not ready. {0}")]
+    #[error("the old node is not ready. {0}")]
     OldBoxAway(WayOut),
-    #[error("volume {0:?} cannot be read on the old box. {1}")]
+    #[error("volume {0:?} cannot be read on the old node. {1}")]
     UnreadableVolume(Text, WayOut),
-    #[error("the new box has a volume {0:?} of its own; repeat `pannier site replace` to delete it")]
+    #[error("the new node has a volume {0:?} of its own; repeat `pannier site replace` to delete it")]
     OwnVolume(Text),
     #[error("the restore of volume {volume:?} has failed, and is repeated: {cause}")]
     FailedRestore { volume: Text, cause: String },
-    #[error("the copy from the old box has failed, and will be repeated: {0}")]
+    #[error("the copy from the old node has failed, and will be repeated: {0}")]
     FailedCopy(String),
-    #[error("the copy from the old box has failed, and is repeated: {0}")]
+    #[error("the copy from the old node has failed, and is repeated: {0}")]
     RepeatedCopy(String),
     #[error("{0}")]
     RefusedMove(String),
     #[error(
-        "job {job:?} does not start on the new box, which tries again; `pannier alloc status {}` shows why. To go on without that, \
-         switch the old box off",
+        "job {job:?} does not start on the new node, which tries again; `pannier alloc status {}` shows why. To go on without that, \
+         switch the old node off",
         allocation.short()
     )]
     FailingSuccessor { job: Text, allocation: AllocId },

@@ -87,7 +87,7 @@ pub fn convert<'a>(context: &Context<'_>, service: &Fields<'a>, extension: &Fiel
         );
     }
     deploy.without_effect(&["endpoint_mode"], "a name has the addresses of the containers");
-    deploy.without_effect(&["rollback_config"], "`update_config` also applies when an update goes back");
+    deploy.without_effect(&["rollback_config"], "`update_config` also applies when an update is rolled back");
     let is_step = extension.get("run_once").and_then(|field| field.flag()).or((mode == Some("replicated-job")).then_some(true));
     restart(context, service, &deploy.fields("restart_policy"), is_step, group);
     resources(context, service, &deploy.fields("resources"), group);

@@ -221,7 +221,7 @@ fn restore_request(call: &Call, state: &State) -> Result<RestoreVolume, ApiError
     Ok(RestoreVolume { namespace, replaced, name: destination.into(), node, capacity, policy, repository, snapshot, abandons_node, local })
 }
 
-/// The volume of this id or name, unless it is deleted. With `site`, only the volumes of that site and of its boxes count.
+/// The volume of this id or name, unless it is deleted. With `site`, only the volumes of that site and of its nodes count.
 fn existing<'a>(state: &'a State, namespace: &str, name: &str, site: Option<&str>) -> Result<Option<&'a Arc<Volume>>, ApiError> {
     let by_id = name.parse::<VolumeId>().ok().and_then(|id| state.volume(id)).filter(|volume| *volume.namespace == *namespace);
     let is_there = |volume: &Volume| site.is_none() || crate::sites::site_of_volume(state, volume) == site;

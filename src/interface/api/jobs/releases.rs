@@ -84,7 +84,7 @@ pub fn revert_version(state: &State, versions: &[Arc<Job>]) -> Option<u64> {
 fn notes(call: &Call, state: &State, job: &Job, before: Option<&Job>) -> Vec<String> {
     let Some(release) = &job.release else { return Vec::new() };
     let Some(revert) = job.revert() else {
-        let note = |group| format!("The group {group:?} does not run again, because a later version of it had run before a revert.");
+        let note = |group| format!("The group {group:?} does not run again, because a later version of it had run before a rollback.");
         return release.superseded_steps.iter().map(note).collect();
     };
     let target = state.version_name(&job.key, revert.target);

@@ -40,7 +40,7 @@ routes! {
     Get "/v1/job/{*id}/actions" ReadJob(Job) Server [blocking namespace] -> Vec<JobAction> = jobs::actions::list => "List the actions of a job's tasks";
     Get "/v1/job/{*id}/action" AllocExec(Job) Node [namespace action allocID group task tty] node_requests::exec::not_a_socket => "Run an action inside its task, over a WebSocket";
     Put "/v1/job/{*id}/action" AllocExec(Job) Node + Session [namespace action allocID group task tty] (Optional<Binary>) -> Binary = node_requests::exec::action => "The same, with the messages as lines of the request and response bodies";
-    Put "/v1/job/{*id}/revert" RevertJob(Job) Leader [namespace] (JobRevertRequest) -> JobRegisterResponse = jobs::versions::revert => "Go back to an earlier version";
+    Put "/v1/job/{*id}/revert" RevertJob(Job) Leader [namespace] (JobRevertRequest) -> JobRegisterResponse = jobs::versions::revert => "Roll back to an earlier version";
     Put "/v1/job/{*id}/stable" StableJob(Job) Leader [namespace] (JobStabilityRequest) -> JobStabilityResponse = jobs::versions::stable => "Mark a version as stable";
     Get "/v1/job/{*id}/submission" ReadJob(Job) Server [blocking namespace version] -> JobSubmission = jobs::versions::submission => "Read the source text of a job";
     Get "/v1/job/{*id}/scale" ReadJobScaling(Job) Server [blocking namespace] -> ScaleStatus = jobs::scale::status => "Read the counts of a job's groups";

@@ -58,7 +58,7 @@ const HELP: &[(&str, &str)] = &[
     ("nomad.nodes", "Nodes by status and eligibility"),
     ("nomad.nomad.autopilot.failure_tolerance", "How many servers may fail before the cluster stands still"),
     ("nomad.nomad.autopilot.healthy", "1 if all servers are well"),
-    ("nomad.nomad.blocked_evals.", "Evaluations that wait for room"),
+    ("nomad.nomad.blocked_evals.", "Evaluations that wait for capacity"),
     ("nomad.nomad.blocked_evals.cpu", "MHz that instances without a place ask for"),
     ("nomad.nomad.blocked_evals.job.", "What instances of a job without a place ask for: MHz, or MiB"),
     ("nomad.nomad.blocked_evals.memory", "MiB that instances without a place ask for"),

@@ -51,7 +51,7 @@ pub async fn result(call: Call) -> HandlerResult {
         None => node_of_allocation(&call).await?,
     };
     let Some(archive) = node.result(id).await? else {
-        let message = "the node no longer has the result files: it keeps them within `result_retention` and `result_archive_mb`, while its disk has room";
+        let message = "the node no longer has the result files: it keeps them within `result_retention` and `result_archive_mb`, while its disk has space";
         return Err(ApiError::new(StatusCode::GONE, message));
     };
     Ok(framing::tar(Body::from_stream(archive)))

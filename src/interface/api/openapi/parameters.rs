@@ -62,7 +62,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "field" strings "Only lines of JSON with this value, as `NAME=VALUE`";
     "filter" string "An expression that rows must fulfil, such as `Status == \"running\"`";
     "follow" boolean "Go on as the file or the logs grow. For the results of a batch: send each run as it ends";
-    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer. Back up although the repository is missing or has other backups, or the volume has become empty. Restore a snapshot that leaves sticky disks behind. Disable the cluster network although jobs need it. Retry a job although a step still handles its failure. Sync a source to an older commit, and also its drifted and reverted jobs";
+    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer. Back up although the repository is missing or has other backups, or the volume has become empty. Restore a snapshot that leaves sticky disks behind. Disable the cluster network although jobs need it. Retry a job although a step still handles its failure. Sync a source to an older commit, and also its drifted and rolled-back jobs";
     "format" string "`prometheus` for its text format";
     "from" string "The caller: a service or job, as `NAME` or `NAMESPACE/NAME`. For the results of a batch: the first position";
     "global" boolean "Only global tokens. No effect on a job: a cluster has one region";

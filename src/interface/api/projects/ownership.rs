@@ -165,7 +165,7 @@ pub(crate) fn image_conflict(principal: &Principal, state: &State, namespace: &s
         return Some(format!("the image {name} is named after another job: choose another name"));
     }
     Some(format!(
-        "another job runs an image named {name}: choose another name, or, if it is this project's image, first deploy the share line \
+        "another job runs an image named {name}: choose another name, or, if it is this project's image, first deploy the `share` rule \
          \"image {name} with JOB\""
     ))
 }

@@ -58,7 +58,7 @@ pub(super) fn require(
     )))
 }
 
-/// The names that `names_of` finds in `next`. There are none if the boxes can use the values that work with `current`.
+/// The names that `names_of` finds in `next`. There are none if the nodes can use the values that work with `current`.
 fn names_to_check<'a>(current: &Job, next: &'a Job, names_of: fn(&TaskGroup) -> Vec<&str>) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     let mut has_new_name = false;

@@ -67,7 +67,7 @@ pub(super) fn problem_of_closed_site(state: &State, site: &str, volume: &Volume)
         FinalBackupState::Saved | FinalBackupState::Running => return None,
         FinalBackupState::Failed => return problem(state, site, volume),
         FinalBackupState::Postponed if state.are_backups_paused() => ("the backups are paused", "pannier operator resume".to_owned()),
-        FinalBackupState::Postponed => ("its box is offline", format!("pannier node status {}", volume.node.short())),
+        FinalBackupState::Postponed => ("its node is offline", format!("pannier node status {}", volume.node.short())),
     };
     let message = format!("{} has no last backup yet, because {reason}", volume.name);
     Some(SiteProblem { health: SiteHealth::Warning, message, command })

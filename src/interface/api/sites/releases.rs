@@ -42,7 +42,7 @@ impl Releases {
         let restored = view.content_name(&job.key, revert.restored.version);
         let cause = view.unfiltered().revert_cause(node, revert).map(|cause| format!(": {cause}")).unwrap_or_default();
         let name = job.project().unwrap_or(&job.key.id);
-        let message = format!("{failed} of {name} has failed, and the box went back to {restored}{cause}");
+        let message = format!("{failed} of {name} has failed, and the node rolled back to {restored}{cause}");
         Some(SiteProblem { health: SiteHealth::Warning, message, command: command_for("retry", job) })
     }
 }

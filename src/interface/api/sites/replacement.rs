@@ -103,7 +103,7 @@ fn convert(call: &Call, state: &State, plan: &model::ReplacementPlan) -> Replace
     }
 }
 
-/// The volumes on the old box that the site does not own, as far as the caller may see them.
+/// The volumes on the old node that the site does not own, as far as the caller may see them.
 fn staying(call: &Call, state: &State, plan: &model::ReplacementPlan) -> Vec<StayingVolume> {
     let stays = |volume: &Volume| {
         let has_data = !volume.is_deleted() && volume.path().is_some();

@@ -47,7 +47,7 @@ struct Members<'a> {
     volumes: Vec<&'a Volume>,
 }
 
-/// What the boxes of one site add to its row.
+/// What the nodes of one site add to its row.
 #[derive(Default)]
 struct Findings<'a> {
     /// Of the instances. `None` if there is none.
@@ -167,7 +167,7 @@ impl<'a> Describer<'a> {
         let Findings { health, mut problems, oldest } = findings;
         if !is_being_replaced && boxes.iter().all(|node| node.state == BoxState::Retired) {
             let command = format!("pannier site replace {}", quoted(name));
-            problems.push(SiteProblem { health: SiteHealth::Unknown, message: "it has no box".to_owned(), command });
+            problems.push(SiteProblem { health: SiteHealth::Unknown, message: "it has no node".to_owned(), command });
         }
         problems.extend(members.volumes.iter().filter_map(|volume| backups::problem(state, name, volume)));
         let is_closed = !is_connected && state.is_site_closed(name);
@@ -216,7 +216,7 @@ impl<'a> Describer<'a> {
         }
         Some(SiteProblem {
             health: SiteHealth::Warning,
-            message: format!("the box {} is not assigned to the site, so tasks that need the site's settings cannot start", node.name),
+            message: format!("the node {} is not assigned to the site, so tasks that need the site's settings cannot start", node.name),
             command: format!("pannier node site -set {} {}", quoted(name), node.id.short()),
         })
     }
@@ -224,9 +224,9 @@ impl<'a> Describer<'a> {
     fn replacement(&self, name: &str) -> Option<SiteProblem> {
         let replacement = self.view.unfiltered().site(name)?.replacement.as_ref()?;
         let message = match (&replacement.problem, replacement.new) {
-            (Some(problem), _) => format!("the replacement of its box does not go on: {problem}"),
-            (None, Some(_)) => "its box is being replaced".to_owned(),
-            (None, None) => "its box is being replaced, and the new one has not joined yet".to_owned(),
+            (Some(problem), _) => format!("the replacement of its node does not go on: {problem}"),
+            (None, Some(_)) => "its node is being replaced".to_owned(),
+            (None, None) => "its node is being replaced, and the new one has not joined yet".to_owned(),
         };
         Some(SiteProblem { health: SiteHealth::Warning, message, command: format!("pannier site replace {}", quoted(name)) })
     }
@@ -277,7 +277,10 @@ impl<'a> Describer<'a> {
                 let reason = self.reason_of_revert(node, &setting).map(|reason| format!(": {reason}")).unwrap_or_default();
                 problems.push(SiteProblem {
                     health: SiteHealth::Warning,
-                    message: format!("the newest value of {} has failed, and the box went back to the earlier one{reason}", setting.path),
+                    message: format!(
+                        "the newest value of {} has failed, and the node rolled back to the earlier one{reason}",
+                        setting.path
+                    ),
                     command: format!("pannier var get{} {}", namespace_flag(namespace), quoted(&setting.path)),
                 });
             }
@@ -294,7 +297,7 @@ impl<'a> Describer<'a> {
     }
 }
 
-/// A box runs all services of a project with `sites`. `own` is the version of `job` that it has, and `rows` are its allocations.
+/// A node runs all services of a project with `sites`. `own` is the version of `job` that it has, and `rows` are its allocations.
 fn missing_services(own: &Job, job: &Job, rows: &[&Allocation]) -> Vec<SiteProblem> {
     if job.project().is_none() || job.staging.is_none() {
         return Vec::new();
@@ -312,27 +315,27 @@ fn missing_services(own: &Job, job: &Job, rows: &[&Allocation]) -> Vec<SiteProbl
         .collect()
 }
 
-/// `is_connected`: whether any box of the site is ready.
+/// `is_connected`: whether any node of the site is ready.
 fn problem_of_box(site: &str, node: &Node, state: BoxState, is_connected: bool) -> Option<SiteProblem> {
     let health = if is_connected { SiteHealth::Warning } else { SiteHealth::Unknown };
     let (message, command) = match state {
         BoxState::Retired => return None,
         BoxState::Ready => {
             let problem = node.attributes.get(DISK_PROBLEM)?;
-            (format!("on the box {}, {problem}", node.name), format!("pannier node status {}", node.id.short()))
+            (format!("on the node {}, {problem}", node.name), format!("pannier node status {}", node.id.short()))
         }
         BoxState::Offline if node.is_awaited() => {
             let message = format!(
-                "the box {} has not joined since the recovery; if it is lost, run `pannier site replace {}`",
+                "the node {} has not joined since the recovery; if it is lost, run `pannier site replace {}`",
                 node.name,
                 quoted(site)
             );
             (message, format!("pannier node status {}", node.id.short()))
         }
-        BoxState::Offline => (format!("the box {} is offline", node.name), format!("pannier node status {}", node.id.short())),
-        BoxState::Revoked => (format!("the box {} is revoked", node.name), format!("pannier site replace {}", quoted(site))),
+        BoxState::Offline => (format!("the node {} is offline", node.name), format!("pannier node status {}", node.id.short())),
+        BoxState::Revoked => (format!("the node {} is revoked", node.name), format!("pannier site replace {}", quoted(site))),
         BoxState::WaitingForData => {
-            (format!("the box {} waits for the site's data", node.name), format!("pannier site replace {}", quoted(site)))
+            (format!("the node {} waits for the site's data", node.name), format!("pannier site replace {}", quoted(site)))
         }
     };
     Some(SiteProblem { health, message, command })
@@ -352,7 +355,7 @@ mod tests {
 
     const AT: Timestamp = Timestamp(1);
 
-    /// The till of `shop-1` runs, that of `shop-2` has failed, and the box of `shop-3` is silent.
+    /// The till of `shop-1` runs, that of `shop-2` has failed, and the node of `shop-3` is silent.
     fn shops() -> Arc<State> {
         let mut state = State::default();
         let job = state.register(fixtures::job("till", JobType::System, 1), AT);

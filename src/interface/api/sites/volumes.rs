@@ -43,7 +43,7 @@ pub(super) fn transfer_to(state: &State, node: NodeId, volumes: &[&Volume]) -> O
     sum
 }
 
-/// A note for each copy that was in use before a restore on another box, for as long as its box lists it.
+/// A note for each copy that was in use before a restore on another node, for as long as its node lists it.
 pub(super) fn left_copies(state: &State, volume: &Volume) -> Vec<SiteProblem> {
     let Some(last) = backups_of(state, volume).and_then(|row| row.left_copy.as_ref()) else { return Vec::new() };
     let mut notes = Vec::new();
@@ -59,7 +59,7 @@ pub(super) fn left_copies(state: &State, volume: &Volume) -> Vec<SiteProblem> {
         let backup =
             if is_last { format!("the backup of {}", without_fraction(&last.backup_time.rfc3339())) } else { "a backup".to_owned() };
         let message = format!(
-            "{} was restored from {backup}. What the box {} wrote after that backup is only in its unused copy {}",
+            "{} was restored from {backup}. What the node {} wrote after that backup is only in its unused copy {}",
             volume.name,
             listed.list.node_name,
             listed.id()
@@ -126,7 +126,7 @@ mod tests {
         list.copies.push(VolumeCopy { volume: volume.id, number: 0, path: "/old".into(), retired_at: None, record: None });
         state.must(Write::put(list.clone()).into());
         let [note] = &left_copies(&state, &volume)[..] else { panic!("one note is due") };
-        assert!(note.message.contains("the box m1") && note.command.starts_with("pannier volume copies"));
+        assert!(note.message.contains("the node m1") && note.command.starts_with("pannier volume copies"));
 
         list.discarded.push((volume.id, 0));
         state.must(Write::put(list).into());

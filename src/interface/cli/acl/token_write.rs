@@ -76,7 +76,7 @@ pub struct CreateArgs {
     /// client or management
     #[arg(long = "type", value_name = "TYPE", default_value = "client")]
     kind: String,
-    /// Allow to plan, run, watch and revert this job and to promote or fail its deployments, by a policy that this command creates; can be repeated
+    /// Allow to plan, run, watch and roll back this job and to promote or fail its deployments, by a policy that this command creates; can be repeated
     #[arg(long, value_name = "JOB")]
     deploy: Vec<String>,
     /// A further capability for the jobs of -deploy, such as use-host-network or scale-job; can be repeated

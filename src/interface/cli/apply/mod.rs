@@ -27,7 +27,7 @@ use pannier_gitops::release::Release;
 #[derive(Args)]
 #[command(after_help = "\
 The command shows one plan, writes what differs, and follows the deployments. If a file has an error, nothing is written.
-Each Compose project gets one release, which removes the services that its file lacks, and goes back if it fails.
+Each Compose project gets one release, which removes the services that its file lacks, and rolls back if it fails.
 The command deletes nothing else. `pannier docs gitops` says how files are recognised.
 
 Exit codes:

@@ -64,7 +64,7 @@ pub fn with_site_advice(error: anyhow::Error) -> anyhow::Error {
         return error;
     }
     anyhow!(
-        "{text}\nA box that was not assigned to the site saves a volume as NAME@ID: give that name, as the target lists it. Backups from \
+        "{text}\nA node that was not assigned to the site saves a volume as NAME@ID: give that name, as the target lists it. Backups from \
          before pannier 0.18 need no -site."
     )
 }

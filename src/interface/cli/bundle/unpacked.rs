@@ -34,7 +34,7 @@ impl Bundle {
         let invalid = || format!("{} is no bundle, or only a part of one", archive.display());
         tar::Archive::new(file).unpack(&bundle.directory).map_err(|error| match error.kind() {
             io::ErrorKind::StorageFull => {
-                anyhow!("{} has no room for the bundle's files: make some, and run the command again", parent.display())
+                anyhow!("{} has no space for the bundle's files: free some, and run the command again", parent.display())
             }
             _ => anyhow::Error::new(error).context(invalid()),
         })?;

@@ -36,11 +36,11 @@ pub struct HistoryArgs {
     connection: Connection,
 }
 
-/// Go back to an earlier release of the whole project
+/// Roll back to an earlier release of the whole project
 #[derive(Args)]
 #[command(after_help = "\
 The services and schedules get the settings, images and secrets of that release. Data stays.
-The values of `compose env` go back only if setting them was the last change, and the rollback undoes just that.
+The values of `compose env` are rolled back only if setting them was the last change, and the rollback undoes just that.
 
 Examples:
   pannier compose rollback

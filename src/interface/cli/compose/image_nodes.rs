@@ -68,14 +68,14 @@ impl ImageNodes<'_> {
         listings.into_iter().flatten().collect()
     }
 
-    /// `None` if the node is the box of a `site`, and is silent.
+    /// `None` if the node is the node of a `site`, and is silent.
     async fn images_of(&self, id: &str, name: &str, site: Option<&str>) -> Option<Listing> {
         let mut request = pin!(self.client.list_images(Some(id)));
         if let Ok(listing) = tokio::time::timeout(SILENCE, &mut request).await {
             return Some(listing);
         }
         if let Some(site) = site {
-            note(&format!("warning: the box {name} of site {site} does not answer, so its images are not checked"));
+            note(&format!("warning: the node {name} of site {site} does not answer, so its images are not checked"));
             return None;
         }
         note(&format!("Waiting for the node {name} to list its images."));

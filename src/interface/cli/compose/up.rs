@@ -24,7 +24,7 @@ use pannier_wire::types::status::{Recreation, ServiceAction};
 #[derive(Args)]
 #[command(group = clap::ArgGroup::new("ending").multiple(true), after_help = "\
 The command waits until the services have started, and prints their addresses. Without -d, it then follows their logs.
-If a service fails to start, or at Ctrl-C before all have started, the cluster goes back to what it ran before.
+If a service fails to start, or at Ctrl-C before all have started, the cluster rolls back to what it ran before.
 It also does so if an updated service fails soon after its start; --wait waits for that verdict.
 Volumes are kept. While it follows the logs, Ctrl-C and SIGTERM stop the services, as in Docker.
 
@@ -318,7 +318,7 @@ impl UpArgs {
             }
             if is_detached {
                 if observed.is_some() && !self.no_start {
-                    note("The cluster still observes the update, and goes back if it fails; `pannier compose history` shows the result.");
+                    note("The cluster still observes the update, and rolls back if it fails; `pannier compose history` shows the result.");
                 }
                 return Ok(Exit::Ok);
             }

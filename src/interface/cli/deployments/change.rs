@@ -66,7 +66,7 @@ pub struct ResumeArgs {
     target: Target,
 }
 
-/// Fail a deployment; a job with auto_revert goes back to its last stable version
+/// Fail a deployment; a job with auto_revert rolls back to its last stable version
 #[derive(Args)]
 #[command(after_help = "Examples:\n  pannier deployment fail 0a1b2c3d")]
 pub struct FailArgs {
@@ -131,7 +131,7 @@ impl FailArgs {
         let response = session.client.fail_deployment(&id).await?;
         print(&format!("Deployment {id:?} failed\nEvaluation ID: {}", response.eval_id))?;
         if let Some(version) = response.reverted_job_version {
-            print(&format!("The job goes back to version {version}"))?;
+            print(&format!("The job rolls back to version {version}"))?;
         }
         Ok(Exit::Ok)
     }

@@ -33,7 +33,7 @@ pub struct DoctorArgs {
     /// Address of a server to test the connection to, in addition to those of the installed agent; may be given several times
     #[arg(long, value_name = "ADDR")]
     pub join: Vec<String>,
-    /// Check the cluster instead: quorum, access control, backups, standbys, alerts, and room for the loss of a node
+    /// Check the cluster instead: quorum, access control, backups, standbys, alerts, and capacity for the loss of a node
     #[arg(long, conflicts_with_all = ["data_dir", "join"])]
     pub cluster: bool,
     /// Print JSON

@@ -225,7 +225,9 @@ impl<'a> Follower<'a> {
         let shown = self.progress.id(&deployment.id);
         let count = |of: fn(&DeploymentState) -> u64| deployment.task_groups.values().map(of).sum::<u64>();
         let (healthy, wanted) = (count(|group| group.healthy_allocs), count(|group| group.desired_total));
-        self.print(vec![Line::Headline(format!("Deployment {shown:?} waits for room: {healthy} of {wanted} allocations are healthy"))])?;
+        self.print(vec![Line::Headline(format!(
+            "Deployment {shown:?} waits for capacity: {healthy} of {wanted} allocations are healthy"
+        ))])?;
         let mut condition = self.condition(&deployment.job_id).await.unwrap_or_default();
         condition.problems.retain(is_unplaced);
         let problems = Problems::of(self.client, &condition).await;
@@ -237,7 +239,7 @@ impl<'a> Follower<'a> {
             Some(other) => format!(" -namespace {other}"),
         };
         print(&format!(
-            "The others start as soon as there is room. This waits for them:\n  pannier deployment status{namespace} -monitor {shown}"
+            "The others start as soon as there is capacity. This waits for them:\n  pannier deployment status{namespace} -monitor {shown}"
         ))
     }
 

@@ -191,7 +191,7 @@ impl Judge<'_> {
         words.next = match (rollback, revert, failure) {
             (Some(DeploymentStatus::Successful), ..) => "The previous version runs again.".to_owned(),
             (Some(_), ..) => format!("The previous version does not run yet either. {}", self.status_hint()),
-            (None, Some(command), _) => format!("`{command}` goes back."),
+            (None, Some(command), _) => format!("`{command}` rolls back."),
             (None, None, Some((row, _))) => format!("`pannier alloc status{} {}` shows its events.", self.namespace_flag(), short(&row.id)),
             (None, None, None) => self.status_hint(),
         };
@@ -205,9 +205,9 @@ impl Judge<'_> {
         let reverts = deployment.task_groups.get(&row.task_group).is_some_and(|group| group.auto_revert);
         match versions.iter().find(|version| version.stable && !version.stop && version.version < row.job_version) {
             Some(stable) if reverts => {
-                format!("The job goes back at its `progress_deadline`. `{} {}` does so now.", self.command("revert"), stable.version)
+                format!("The job rolls back at its `progress_deadline`. `{} {}` does so now.", self.command("revert"), stable.version)
             }
-            Some(stable) => format!("The job keeps trying. `{} {}` goes back.", self.command("revert"), stable.version),
+            Some(stable) => format!("The job keeps trying. `{} {}` rolls back.", self.command("revert"), stable.version),
             None => format!("The job keeps trying. Correct it and run it again, or withdraw it with `{}`.", self.command("stop")),
         }
     }

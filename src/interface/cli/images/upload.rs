@@ -80,7 +80,7 @@ async fn push_as(client: &Client, variants: &[ExportedImage], common: &ImagePush
         let other = select(client, std::slice::from_ref(*image), &next).await;
         // Servers of an earlier release name the same node again.
         let Some(other) = other.ok().filter(|(_, _, other)| !next.refused_node_ids.contains(&other.node_id)) else { return Err(refusal) };
-        note(&format!("Node {} has no room for the image, so it goes to {}.", node.node_name, other.2.node_name));
+        note(&format!("Node {} has no space for the image, so it goes to {}.", node.node_name, other.2.node_name));
         target = other;
     }
 }

@@ -96,6 +96,6 @@ pub fn giving_up(group: &DeploymentState, now: Timestamp) -> String {
         Some(due) => format!("by {}, in {} (progress_deadline)", time::at(due.0), time::span(due.since(now).as_secs())),
         None => "when the allocation's healthy_deadline is over".to_owned(),
     };
-    let then = if group.auto_revert { ", and the job is reverted to its last stable version" } else { "" };
+    let then = if group.auto_revert { ", and the job is rolled back to its last stable version" } else { "" };
     format!("If this goes on, the deployment fails {when}{then}")
 }

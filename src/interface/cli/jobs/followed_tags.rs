@@ -11,7 +11,7 @@ pub fn sentence(tag: &FollowedTag) -> String {
         status if status == TagStatus::Current.name() => format!("is up to date ({running})"),
         status if status == TagStatus::Pending.name() => format!("has the new digest {newest}; the update waits"),
         status if status == TagStatus::Available.name() => format!("has a new digest; to deploy it, name {image}@{registry_digest}"),
-        status if status == TagStatus::Reverted.name() => format!("has {newest}, which was reverted; the job waits until the tag moves"),
+        status if status == TagStatus::Reverted.name() => format!("has {newest}, which was rolled back; the job waits until the tag moves"),
         _ => "has no known digest yet".to_owned(),
     };
     if error.is_empty() { format!("{image} {state}") } else { format!("{image} cannot be checked: {error}") }

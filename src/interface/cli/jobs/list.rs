@@ -172,9 +172,9 @@ fn node_problems(nodes: &[NodeListStub], conditions: &[Condition], style: Style)
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
         let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };
         let is_successor = |other: &NodeListStub| other.name == node.name && other.create_index > node.create_index;
-        let for_site = format!(". `pannier site status {}` shows whether its site needs another box", node.site);
+        let for_site = format!(". `pannier site status {}` shows whether its site needs another node", node.site);
         let (advice, commands): (_, &[_]) = if node.status_description == REVOKED && !node.site.is_empty() {
-            (". Unless that is done, give its site another box with `pannier site replace SITE`", &["node status"])
+            (". Unless that is done, give its site another node with `pannier site replace SITE`", &["node status"])
         } else if node.status_description == REVOKED {
             (". Remove it; the machine can join again after `pannier node reset-identity`", &["node purge"])
         } else if node.awaited && !node.site.is_empty() {

@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_revert_is_named_only_for_its_version() {
         // Released nodes store this description.
-        let stored = "The update failed while the servers were unreachable, so the node went back to version 0";
+        let stored = "The update failed while the servers were unreachable, so the node rolled back to version 0";
         let rows = json!([{"JobVersion": 1, "ClientDescription": stored}]);
         let rows: Vec<AllocationListStub> = serde_json::from_value(rows).unwrap();
         assert!(describe_revert(&rows, 1).is_some());

@@ -17,10 +17,10 @@ use pannier_wire::types::job::JobRevertRequest;
 use pannier_wire::types::project::{ProjectStatus, ReleaseRequest};
 use pannier_wire::types::status::ReleaseCause;
 
-/// Go back to an earlier version of a job
+/// Roll back to an earlier version of a job
 ///
 /// The version gets the image digests that it ran, and the variables that `compose up` stored for it. Values that an operator has set
-/// stay, and so does data. Migrations do not run again. A Compose project goes back as a whole.
+/// stay, and so does data. Migrations do not run again. A Compose project is rolled back as a whole.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -32,7 +32,7 @@ pub struct RevertArgs {
     /// Id of the job, or the beginning of it
     #[arg(value_name = "JOB")]
     job: String,
-    /// Number or name of the version to go back to [default: the previous stable version]
+    /// Number or name of the version to roll back to [default: the previous stable version]
     #[arg(value_name = "VERSION|TAG")]
     version: Option<String>,
     /// Run the `run_once` groups of that version, such as migrations, again
@@ -68,7 +68,7 @@ impl RevertArgs {
         };
         if Some(version) == enforce_prior_version {
             print(&format!(
-                "Job {id:?} has already gone back to its last stable version. To go further, name one of `pannier job history`."
+                "Job {id:?} has already been rolled back to its last stable version. To go further, name one of `pannier job history`."
             ))?;
             return Ok(Exit::Ok);
         }
@@ -82,7 +82,7 @@ impl RevertArgs {
             let releases = client.job_versions(&id, false).await.map(|found| found.releases).unwrap_or_default();
             let number = releases.iter().find(|release| release.version == version).and_then(|release| release.project_release);
             let target = number.map_or_else(|| format!("version {version}"), |number| format!("release {number} (job version {version})"));
-            note(&format!("Going back to {target}. Data, and values that an operator has set, stay as they are."));
+            note(&format!("Rolling back to {target}. Data, and values that an operator has set, stay as they are."));
             let own = releases.iter().filter(|release| release.job_modify_index == response.index);
             own.flat_map(|release| &release.notes).for_each(|text| note(&printable(text)));
         }

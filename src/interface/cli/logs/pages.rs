@@ -64,7 +64,7 @@ impl Pages {
         let dropped = (!page.dropped_until.is_empty()).then(|| {
             let until = crate::time::at_text(Some(&page.dropped_until));
             format!(
-                "some lines up to {until} were deleted for lack of room; raise `log_archive_mb` of the node, or the task's `logs` limits"
+                "some lines up to {until} were deleted for lack of disk space; raise `log_archive_mb` of the node, or the task's `logs` limits"
             )
         });
         // Its time advances with each page while a job is noisy.

@@ -23,7 +23,7 @@ pub async fn sections(client: &Client, node_id: &str, style: Style) -> String {
 }
 
 fn render(disk: &NodeDisk, style: Style) -> String {
-    let mut table = Table::new(["Content", "Size", "Deleted for Room"]);
+    let mut table = Table::new(["Content", "Size", "Deleted for Space"]);
     for content in &disk.contents {
         table.row([(&content.kind).into(), human_size(content.bytes).into(), content.deleted_for_room.into()]);
     }

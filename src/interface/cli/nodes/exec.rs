@@ -26,7 +26,7 @@ pub struct ExecArgs {
     /// Name or id of the node, unless -site is given; then the program and its arguments [default: a login shell]
     #[arg(value_name = "NODE] [COMMAND", required_unless_present = "site", num_args = 1.., trailing_var_arg = true)]
     words: Vec<String>,
-    /// Use the box of this site
+    /// Use the node of this site
     #[arg(long, value_name = "SITE")]
     site: Option<String>,
     #[command(flatten)]
@@ -57,9 +57,9 @@ async fn box_of(session: &Session, name: &str) -> anyhow::Result<String> {
         boxes.retain(|node| node.state != BoxState::Retired);
     }
     match &boxes[..] {
-        [] => bail!("the site {name} has no box"),
-        [only] if only.state == BoxState::Offline => bail!("the box {} of the site {name} is offline", only.node_name),
+        [] => bail!("the site {name} has no node"),
+        [only] if only.state == BoxState::Offline => bail!("the node {} of the site {name} is offline", only.node_name),
         [only] => Ok(only.node_id.clone()),
-        _ => bail!("the site {name} has several boxes: name one instead of the site. `pannier site status {name}` lists them"),
+        _ => bail!("the site {name} has several nodes: name one instead of the site. `pannier site status {name}` lists them"),
     }
 }

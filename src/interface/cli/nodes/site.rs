@@ -21,7 +21,7 @@ Examples:
 pub struct SiteArgs {
     #[command(flatten)]
     node: OneNode,
-    /// Assign the node to this site, even while it is offline. A retired box comes back into use
+    /// Assign the node to this site, even while it is offline. A retired node comes back into use
     #[arg(long, value_name = "SITE")]
     set: Option<String>,
     /// End the assignment. The node leaves the site, unless its configuration names one

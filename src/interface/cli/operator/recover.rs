@@ -126,7 +126,7 @@ impl RecoverArgs {
 
     async fn use_backup(&self, source: &str, data_dir: &Path, repairs: Repairs) -> anyhow::Result<Recovery> {
         if nodes_of_working_cluster(data_dir).await.is_some_and(|nodes| nodes > 1) {
-            bail!("this machine's cluster has a leader. To take it back to an earlier state, use `pannier operator snapshot restore`");
+            bail!("this machine's cluster has a leader. To restore an earlier state, use `pannier operator snapshot restore`");
         }
         let Fetched { created, backup, images } = self.fetch(source, repairs.state_reader).await?;
         if !self.yes && data_dir.join("server/raft").exists() {

@@ -127,10 +127,10 @@ impl RestoreArgs {
 }
 
 fn describe(meta: &ArchiveMeta, plan: &RestorePlan) -> String {
-    let mut lines = vec![format!("The state goes back to {}.", crate::time::at_text(Some(&meta.created)))];
+    let mut lines = vec![format!("The state is restored to {}.", crate::time::at_text(Some(&meta.created)))];
     for (title, names) in [
         ("These jobs stop", &plan.stopped_jobs),
-        ("These jobs go back to an earlier version, or get new instances", &plan.replaced_jobs),
+        ("These jobs are rolled back to an earlier version, or get new instances", &plan.replaced_jobs),
         ("These jobs start", &plan.started_jobs),
         ("These variables are removed, or get earlier values", &plan.changed_variables),
         ("These volumes keep their newer data, but their jobs wait for `pannier volume adopt NAME`", &plan.volumes_to_adopt),

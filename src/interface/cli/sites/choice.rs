@@ -155,7 +155,7 @@ impl Chosen {
         }
         match only(&all) {
             Some(node) => Ok(Some(node)),
-            None if self.site.is_some() => bail!("several boxes are{}; choose one with `--node ID`:{}", self.describe(), list(&all)),
+            None if self.site.is_some() => bail!("several nodes are{}; choose one with `--node ID`:{}", self.describe(), list(&all)),
             None => bail!("each site has its own containers; choose one with `--site SITE` or `--node ID`:{}", list(&all)),
         }
     }
@@ -170,12 +170,12 @@ impl Chosen {
     }
 }
 
-/// The sentence that a site, or its box with the id `node`, is offline. `None` if it is not, or if the token may not know it.
+/// The sentence that a site, or its node with the id `node`, is offline. `None` if it is not, or if the token may not know it.
 pub async fn absence(client: &Client, site: &str, node: Option<&str>) -> Option<String> {
     let mut boxes = Box::pin(client.site(site)).await.ok()?.boxes;
     boxes.retain(|row| row.state != BoxState::Retired && node.is_none_or(|id| id == row.node_id));
     if !boxes.is_empty() && boxes.iter().all(|row| row.state == BoxState::Revoked) {
-        return Some(printable(&format!("the box of the site {site} is revoked; `pannier site replace {site}` gives it another one")));
+        return Some(printable(&format!("the node of the site {site} is revoked; `pannier site replace {site}` gives it another one")));
     }
     if boxes.is_empty() || boxes.iter().any(|row| row.state == BoxState::Ready) || boxes.iter().all(|row| row.state != BoxState::Offline) {
         return None;
@@ -183,7 +183,7 @@ pub async fn absence(client: &Client, site: &str, node: Option<&str>) -> Option<
     let offline = boxes.iter().filter(|row| row.state == BoxState::Offline);
     let last = offline.filter_map(|row| row.last_contact.as_deref()).map(time::nanos).max();
     let since = last.map(|at| format!(" since {} ({})", time::at(at), time::ago(at, Timestamp::now()))).unwrap_or_default();
-    let subject = if node.is_some() { "this box of the site" } else { "the site" };
+    let subject = if node.is_some() { "this node of the site" } else { "the site" };
     Some(printable(&format!("{subject} {site} has been offline{since}; `pannier site status {site}` shows what is known")))
 }
 

@@ -19,11 +19,11 @@ use pannier_wire::types::site::{FinalBackupState, SiteStatus};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Retire all boxes of a site, and keep its data, backups and settings
+/// Retire all nodes of a site, and keep its data, backups and settings
 ///
-/// Each box stops its tasks, and then makes a last backup of its volumes. One that is offline does so when it next reaches a server. The
+/// Each node stops its tasks, and then makes a last backup of its volumes. One that is offline does so when it next reaches a server. The
 /// site gets no further backups, releases, upgrades or alerts.
-/// `pannier node site -set` opens it again with a box that it had, and `pannier site replace` with a new one.
+/// `pannier node site -set` opens it again with a node that it had, and `pannier site replace` with a new one.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  pannier site close shop-17\n  pannier site close -yes shop-17")]
 pub struct CloseArgs {
@@ -45,7 +45,7 @@ impl CloseArgs {
         let session = self.connection.open()?;
         let site = super::find(&session.client, &self.site).await?;
         if !self.yes {
-            let question = format!("Stop all tasks on the boxes of {} ({}), and keep its data?", site.name, site.box_summary());
+            let question = format!("Stop all tasks on the nodes of {} ({}), and keep its data?", site.name, site.box_summary());
             match stdin::ask(&question).await? {
                 Some(true) => {}
                 Some(false) => bail!("nothing was changed"),
@@ -56,7 +56,7 @@ impl CloseArgs {
         let site = await_final_backups(&session.client, &self.site).await?;
         show(self.json, &status, || describe(&site))?;
         if site.volumes.iter().any(|volume| volume.final_backup == Some(FinalBackupState::Failed)) {
-            bail!("the last backup has failed. The box repeats it; `pannier site status {}` shows the cause", quoted(&site.name));
+            bail!("the last backup has failed. The node repeats it; `pannier site status {}` shows the cause", quoted(&site.name));
         }
         Ok(Exit::Ok)
     }
@@ -71,7 +71,7 @@ async fn await_final_backups(client: &Client, name: &str) -> anyhow::Result<Site
             return Ok(site);
         };
         if announced.insert(volume.id.clone()) {
-            note(&printable(&format!("Making the last backup of {}. The box goes on if you interrupt this command.", volume.name)));
+            note(&printable(&format!("Making the last backup of {}. The node goes on if you interrupt this command.", volume.name)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -80,7 +80,7 @@ async fn await_final_backups(client: &Client, name: &str) -> anyhow::Result<Site
 fn describe(site: &SiteStatus) -> String {
     let name = quoted(&site.name);
     let mut lines = vec![
-        format!("The site {name} is closed. Its boxes run nothing; one that is offline stops when it next reaches a server."),
+        format!("The site {name} is closed. Its nodes run nothing; one that is offline stops when it next reaches a server."),
         "Its data, backups and settings are kept.".to_owned(),
     ];
     let mut erasures = Vec::new();
@@ -91,11 +91,11 @@ fn describe(site: &SiteStatus) -> String {
                 erasures.push(format!("  pannier volume delete -purge{namespace} {}    # {}", short(&volume.id), volume.name));
                 "its last backup has all of its data"
             }
-            Some(FinalBackupState::Failed) => "its last backup has failed, so keep the box",
+            Some(FinalBackupState::Failed) => "its last backup has failed, so keep the node",
             Some(FinalBackupState::Postponed | FinalBackupState::Running) => {
-                "its last backup has to wait, so keep the box. Repeat this command when the box is online and backups are not paused"
+                "its last backup has to wait, so keep the node. Repeat this command when the node is online and backups are not paused"
             }
-            None => "it has no backups, so its data is only on the box",
+            None => "it has no backups, so its data is only on the node",
         };
         lines.push(printable(&format!("Volume {}: {fate}.", volume.name)));
     }
@@ -103,8 +103,8 @@ fn describe(site: &SiteStatus) -> String {
         erasures.push(format!("  pannier var purge{} {}", namespace_flag(&setting.namespace), quoted(&setting.path)));
     }
     lines.push("\nTo open it again:".to_owned());
-    lines.push(format!("  pannier node site -set {name} NODE    # with the box that has its data"));
-    lines.push(format!("  pannier site replace {name}    # with a new box"));
+    lines.push(format!("  pannier node site -set {name} NODE    # with the node that has its data"));
+    lines.push(format!("  pannier site replace {name}    # with a new node"));
     if !erasures.is_empty() {
         lines.push(
             "\nTo erase its settings and the data that is backed up (backups stay until you delete them at their target):".to_owned(),

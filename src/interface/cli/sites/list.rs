@@ -32,7 +32,7 @@ impl ListArgs {
 }
 
 fn render(sites: &[SiteStatus], now: Timestamp, style: Style) -> String {
-    let mut table = Table::new(["Site", "Health", "Boxes", "Release", "Last Contact", "Last Backup"]);
+    let mut table = Table::new(["Site", "Health", "Nodes", "Release", "Last Contact", "Last Backup"]);
     for site in sites {
         table.row([
             (&site.name).into(),

@@ -22,13 +22,13 @@ use pannier_wire::types::site_replacement::{
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A box has to be brought to the site in this time.
+/// A node has to be brought to the site in this time.
 const TOKEN_TTL: &str = "72h";
 
-/// Retire the box of a site, and give its volumes to a new one
+/// Retire the node of a site, and give its volumes to a new one
 ///
-/// The data comes from the old box if that is ready, and otherwise from the newest backups. Without a new box, the command prints how to
-/// install one, which then takes over by itself. The leader goes on if you interrupt the command. The old box is retired last. It then
+/// The data comes from the old node if that is ready, and otherwise from the newest backups. Without a new node, the command prints how to
+/// install one, which then takes over by itself. The leader goes on if you interrupt the command. The old node is retired last. It then
 /// runs nothing and keeps its data; `pannier node site -set` brings it back into use.
 #[derive(Args)]
 #[command(after_help = "\
@@ -42,13 +42,13 @@ pub struct Replace {
     /// Name of the site
     #[arg(value_name = "SITE")]
     site: String,
-    /// The box to retire, if several have data of the site
+    /// The node to retire, if several have data of the site
     #[arg(long, value_name = "NODE")]
     old: Option<String>,
-    /// The box that takes over, unless it is the only one that waits
+    /// The node that takes over, unless it is the only one that waits
     #[arg(long, value_name = "NODE")]
     new: Option<String>,
-    /// Start with an empty volume where neither the old box nor a backup has the data
+    /// Start with an empty volume where neither the old node nor a backup has the data
     #[arg(long)]
     empty: bool,
     /// Show the plan, without changing anything
@@ -60,7 +60,7 @@ pub struct Replace {
     /// Return at once, instead of following the progress
     #[arg(long)]
     detach: bool,
-    /// Cancel the replacement. The old box works again, with the volumes that it still has
+    /// Cancel the replacement. The old node works again, with the volumes that it still has
     #[arg(long, conflicts_with_all = ["old", "new", "empty", "dry_run"])]
     cancel: bool,
     /// Print JSON
@@ -75,7 +75,7 @@ impl Replace {
         let session = self.connection.open()?;
         if self.cancel {
             let status = session.client.cancel_replacement(&self.site).await?;
-            show(self.json, &status, || format!("The replacement is cancelled. `pannier site status {}` shows the boxes", self.word()))?;
+            show(self.json, &status, || format!("The replacement is cancelled. `pannier site status {}` shows the nodes", self.word()))?;
             return Ok(Exit::Ok);
         }
         let old_node_id = node_id(&session, self.old.as_deref()).await?;
@@ -119,12 +119,12 @@ impl Replace {
 
     async fn confirm(&self, plan: &ReplacementPlan) -> anyhow::Result<()> {
         if has_source(plan, ReplacementSource::None) && !self.empty {
-            bail!("nothing was changed, because a volume has no source: bring the old box back, or start without that data with -empty");
+            bail!("nothing was changed, because a volume has no source: bring the old node back, or start without that data with -empty");
         }
         if self.yes {
             return Ok(());
         }
-        match stdin::ask("Replace the box?").await? {
+        match stdin::ask("Replace the node?").await? {
             Some(true) => Ok(()),
             Some(false) => bail!("nothing was changed"),
             None => bail!("nothing was changed: confirm this plan with -yes"),
@@ -137,11 +137,11 @@ impl Replace {
         let request = JoinTokenRequest { role: "client".to_owned(), ttl: TOKEN_TTL.to_owned(), uses: Some(1), site };
         let by_hand = format!("pannier token join create -role client -site {}", self.word());
         let created = session.client.create_join_token(&request).await;
-        let created = created.with_context(|| format!("the site waits for its new box, but has no token for it; run `{by_hand}`"))?;
+        let created = created.with_context(|| format!("the site waits for its new node, but has no token for it; run `{by_hand}`"))?;
         let address = session.client.leader().await.unwrap_or_else(|_| "SERVER".to_owned());
         Ok(format!(
-            "Run this on the new box until {}, with an address at which it reaches a server. It then takes over by itself:\n\n  sudo \
-             ./pannier install -join {} -token {}\n\nAdd -allow-node-exec for a shell on it. If the new box works in the site already, repeat this command with -new NODE.",
+            "Run this on the new node until {}, with an address at which it reaches a server. It then takes over by itself:\n\n  sudo \
+             ./pannier install -join {} -token {}\n\nAdd -allow-node-exec for a shell on it. If the new node works in the site already, repeat this command with -new NODE.",
             created.expires_at,
             quoted(&address),
             quoted(created.token.as_deref().unwrap_or_default())
@@ -200,10 +200,10 @@ fn describe(plan: &ReplacementPlan, session: &Session) -> String {
     let mut table = Table::new(["Volume", "Namespace", "Data"]);
     for volume in &plan.volumes {
         let source = match volume.source {
-            ReplacementSource::OldBox => "from the old box, which stops for the last copy".to_owned(),
+            ReplacementSource::OldBox => "from the old node, which stops for the last copy".to_owned(),
             ReplacementSource::Backup => {
                 format!(
-                    "from the backup of {} ({}), unless the old box returns first",
+                    "from the backup of {} ({}), unless the old node returns first",
                     time::at(volume.backup_time),
                     time::ago(volume.backup_time, Timestamp::now())
                 )
@@ -217,14 +217,14 @@ fn describe(plan: &ReplacementPlan, session: &Session) -> String {
         let namespace = namespace_flag(&volume.namespace);
         let id = short(&volume.id);
         let command = if plan.old.ready { format!("move{namespace} {id} {node}") } else { format!("restore{namespace} -node {node} {id}") };
-        let advice = format!("stays on the old box; `pannier volume {command}` brings it over");
+        let advice = format!("stays on the old node; `pannier volume {command}` brings it over");
         table.row([(&volume.name).into(), (&volume.namespace).into(), advice.into()]);
     }
-    let volumes = table.render_or("The old box has no volumes of the site", session.style);
-    let mut lines = vec![format!("Old box: {}; {fate}", name(&plan.old)), format!("New box: {new}"), String::new(), volumes];
+    let volumes = table.render_or("The old node has no volumes of the site", session.style);
+    let mut lines = vec![format!("Old node: {}; {fate}", name(&plan.old)), format!("New node: {new}"), String::new(), volumes];
     if !plan.deleted_volumes.is_empty() {
         let names = plan.deleted_volumes.join(", ");
-        lines.push(format!("The new box has volumes of its own, which will be deleted, and can be recovered for a day: {names}"));
+        lines.push(format!("The new node has volumes of its own, which will be deleted, and can be recovered for a day: {names}"));
     }
     lines.join("\n")
 }
@@ -232,11 +232,11 @@ fn describe(plan: &ReplacementPlan, session: &Session) -> String {
 fn progress(plan: &ReplacementPlan) -> String {
     match plan.volumes.iter().find(|volume| volume.total_bytes > 0) {
         Some(volume) => format!("Copying {}: {} of {}", volume.name, human_size(volume.done_bytes), human_size(volume.total_bytes)),
-        None => format!("Volumes left on the old box: {}", plan.volumes.len()),
+        None => format!("Volumes left on the old node: {}", plan.volumes.len()),
     }
 }
 
-/// Let a box that waits for the data of its site run beside the others, with empty volumes of its own
+/// Let a node that waits for the data of its site run beside the others, with empty volumes of its own
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -249,7 +249,7 @@ pub struct Add {
     /// Name or id of the node, or the beginning of its id
     #[arg(value_name = "NODE")]
     node: String,
-    /// Give this site the volumes that the box has from another site
+    /// Give this site the volumes that the node has from another site
     #[arg(long)]
     with_data: bool,
     /// Print JSON

@@ -12,7 +12,7 @@ use crate::table::{Cell, Pairs, Table, section};
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::site::{SiteProblem, SiteStatus};
 
-/// Show a site with its problems, boxes, releases, volumes and settings
+/// Show a site with its problems, nodes, releases, volumes and settings
 #[derive(Args)]
 #[command(after_help = "Examples:\n  pannier site status shop-17\n  pannier site status -json shop-17")]
 pub struct StatusArgs {
@@ -50,7 +50,7 @@ fn render(site: &SiteStatus, now: Timestamp, style: Style) -> String {
         let notes: Vec<String> = site.notes.iter().map(describe).collect();
         text += &section(style, "Notes", &notes.join("\n"));
     }
-    let tables = [("Boxes", boxes(site, now)), ("Releases", releases(site)), ("Volumes", volumes(site, now)), ("Settings", settings(site))];
+    let tables = [("Nodes", boxes(site, now)), ("Releases", releases(site)), ("Volumes", volumes(site, now)), ("Settings", settings(site))];
     for (title, table) in tables.iter().filter(|(_, table)| !table.is_empty()) {
         text += &section(style, title, &table.render(style));
     }

@@ -105,7 +105,7 @@ Examples:
   pannier source sync -force shop
   pannier source sync -switch-volumes shop")]
 pub struct SyncArgs {
-    /// Accept an older commit, and also apply the files of drifted and reverted jobs
+    /// Accept an older commit, and also apply the files of drifted and rolled-back jobs
     #[arg(long)]
     force: bool,
     /// Let jobs start on empty or other volumes in place of volumes with data, which are kept

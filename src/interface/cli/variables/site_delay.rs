@@ -46,7 +46,7 @@ fn describe_windows(job: &Job, stage_name: &str) -> Option<String> {
     let staging = job.staging.as_deref()?;
     let stage = staging.all_stages().into_iter().find(|stage| *stage.name == *stage_name)?;
     let windows: Vec<&str> = staging.windows_of(&stage).iter().map(|window| &**window).collect();
-    (!windows.is_empty()).then(|| format!("in the window {} (the box's time)", windows.join(" or ")))
+    (!windows.is_empty()).then(|| format!("in the window {} (the node's time)", windows.join(" or ")))
 }
 
 fn remedy(job: &Job, site: &str, group: &str) -> String {

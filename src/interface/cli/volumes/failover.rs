@@ -19,7 +19,7 @@ use pannier_wire::types::volume::HostVolume;
 #[derive(Args)]
 #[command(after_help = "\
 The standby catches up while the jobs run. Then they stop, and start there with the last changes. If they do not start, the volume \
-goes back. Volumes that are used together switch together.
+moves back. Volumes that are used together switch together.
 
 Unless the failover is automatic, a machine that is only cut off goes on writing: turn it off before -force.
 
@@ -103,7 +103,7 @@ fn headline(volume: &HostVolume) -> String {
 
 fn cancellation(volume: &HostVolume) -> String {
     let place = match switch(volume) {
-        Some(switch) if switch.phase == SwitchPhase::Returning => format!("goes back to node {:?}", switch.from_node_name),
+        Some(switch) if switch.phase == SwitchPhase::Returning => format!("moves back to node {:?}", switch.from_node_name),
         _ => format!("stays on node {:?}", volume.node_name),
     };
     format!("The switch of volume {:?} was cancelled, and the volume {place}", volume.name)

@@ -191,7 +191,7 @@ fn volumes_of(context: &PageContext, cause: &Condition) -> Html {
             p {
                 b { "If it is lost," } " so is the volume " a href={ (super::volumes::ADDRESS) "/" (first.id) } { (first.name) }
                 @if volumes.next().is_some() { ", among others" }
-                @if volume.fallback.is_empty() && first.site.is_some() { ". Replace the box: " code { "pannier site replace " (volume.site) } }
+                @if volume.fallback.is_empty() && first.site.is_some() { ". Replace the node: " code { "pannier site replace " (volume.site) } }
                 @else if volume.fallback.is_empty() { ". " a href="/ui/docs/backup" { "Restore a backup" } " on a node that works." }
                 @else { ". Then " (volume.fallback) "." }
             }

@@ -19,7 +19,7 @@ pub async fn list(context: &PageContext, page: usize) -> Html {
     let sites = asked.unwrap_or_else(|_| context.state.sites(&|_| Contact::default(), Timestamp::now()));
     let (shown, parts) = Order::new(ADDRESS, &[], "").part(&sites, page);
     let headings = html! {
-        th { "Site" } th { "Health" } th class="extra" { "Boxes" } th class="wide" { "Release" }
+        th { "Site" } th { "Health" } th class="extra" { "Nodes" } th class="wide" { "Release" }
         th class="wide" { "Last contact" } th class="wide" { "Last backup" }
     };
     let help = html! { p { "A node belongs to the site in its metadata. See " a href="/ui/docs/fleets" { "Fleets" } "." } };
@@ -60,7 +60,7 @@ pub async fn one(context: &PageContext, name: &str) -> Option<Html> {
         (components::facts(&facts))
         @if !site.problems.is_empty() { (components::section("Problems", "", &html! {}, &problems(&site))) }
         @if !site.notes.is_empty() { (components::section("Notes", "", &html! {}, &notes(&site))) }
-        @if !site.boxes.is_empty() { (components::section("Boxes", "", &html! {}, &boxes(&site))) }
+        @if !site.boxes.is_empty() { (components::section("Nodes", "", &html! {}, &boxes(&site))) }
         @if !site.releases.is_empty() { (components::section("Releases", "", &html! {}, &releases(&site))) }
         @if !site.volumes.is_empty() { (components::section("Volumes", "", &html! {}, &volumes(&site))) }
         @if !site.settings.is_empty() { (components::section("Settings", "", &html! {}, &settings(&site))) }

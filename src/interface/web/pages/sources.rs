@@ -212,7 +212,7 @@ fn actions(context: &PageContext, source: &Source) -> Html {
         } @else {
             (action("sync-source", "Sync…", "The repository is polled now, and a new commit is applied.", "sync", Capability::SourceSync))
             @if source.status != "synced" {
-                @let effect = "All files are applied, also of an older commit. This undoes reverts, and changes from outside of the repository.";
+                @let effect = "All files are applied, also of an older commit. This undoes rollbacks, and changes from outside of the repository.";
                 (action("force-source", "Force sync…", effect, "sync -force", Capability::SourceWrite))
             }
             (action("pause-source", "Pause…", "Nothing is applied until the source is resumed. Its jobs keep running.", "pause", Capability::SourceSync))

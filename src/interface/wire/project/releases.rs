@@ -88,7 +88,7 @@ fn blocked_outcome(blocked: &BlockedRollback<'_>) -> String {
     let number = blocked.target.map(|number| format!(" {number}")).unwrap_or_default();
     sentences.push(format!(
         "The previous version would not see what was written since. Correct the files and deploy again, \
-         or go back to the earlier data with `pannier compose rollback{number} --switch-volumes`."
+         or roll back to the earlier data with `pannier compose rollback{number} --switch-volumes`."
     ));
     sentences.join(" ")
 }
@@ -147,7 +147,7 @@ fn outcome(deployed: &Deployed, release: &model::ProjectRelease, not_started: &[
             "The project was stopped, and its volumes are kept. A site that is away runs it until it returns.".to_owned()
         }
         _ if rollback.jobs.is_empty() => "The project was stopped, and its volumes are kept.".to_owned(),
-        None if release.phase.is_open() => "The project is going back to the previous version.".to_owned(),
+        None if release.phase.is_open() => "The project is rolling back to the previous version.".to_owned(),
         None if misses_sites => {
             "The previous version is registered again. Some sites keep this one until they return, or until their hold ends.".to_owned()
         }
@@ -166,7 +166,7 @@ fn outcome(deployed: &Deployed, release: &model::ProjectRelease, not_started: &[
     let advice = rollback.spared.first().map(|_| {
         let number = release.base.release.map_or_else(|| "NUMBER".to_owned(), |number| number.to_string());
         format!(
-            "`pannier compose rollback {number}` takes that back, too. If two versions may use a volume at once, unlike that of a \
+            "`pannier compose rollback {number}` rolls that back, too. If two versions may use a volume at once, unlike that of a \
              database, give it `x-pannier: {{shared: true}}`."
         )
     });

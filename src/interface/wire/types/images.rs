@@ -190,7 +190,7 @@ pub struct ImagePushRequest {
     /// It was built for a service of a Compose project. A rollback that undoes it then also takes its name back.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub built: bool,
-    /// The nodes that had no room for the image. Another one is chosen.
+    /// The nodes that had no space for the image. Another one is chosen.
     #[serde(rename = "RefusedNodeIDs", skip_serializing_if = "Vec::is_empty")]
     pub refused_node_ids: Vec<String>,
 }

@@ -37,7 +37,7 @@ pub struct LogPage {
     pub missing_nodes: Vec<MissingNode>,
     /// How many parts of the nodes' archives cannot be read.
     pub damaged_parts: u64,
-    /// RFC 3339. Lines of the range up to this time were deleted for lack of room. Empty if none were.
+    /// RFC 3339. Lines of the range up to this time were deleted for lack of disk space. Empty if none were.
     pub dropped_until: String,
 }
 

@@ -13,7 +13,7 @@ pub struct NodeMaintenance {
     pub obstacles: Vec<String>,
     /// What users will notice.
     pub warnings: Vec<String>,
-    /// The warnings about groups that lose some instances for lack of room. Absent before version 0.18.
+    /// The warnings about groups that lose some instances for lack of capacity. Absent before version 0.18.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shortages: Option<Vec<String>>,
     /// What has to happen before the machine is switched off.
@@ -86,7 +86,7 @@ impl NodeMaintenance {
         self.progress.as_ref().is_some_and(|progress| !matches!(progress.phase, MaintenancePhase::Ready | MaintenancePhase::Failed))
     }
 
-    /// The first warning about a group that loses some instances for lack of room.
+    /// The first warning about a group that loses some instances for lack of capacity.
     pub fn first_shortage(&self) -> Option<&String> {
         match &self.shortages {
             Some(shortages) => shortages.first(),

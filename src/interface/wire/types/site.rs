@@ -15,7 +15,7 @@ pub struct SiteStatus {
     pub problems: Vec<SiteProblem>,
     pub boxes: Vec<SiteBox>,
     pub releases: Vec<SiteRelease>,
-    /// The latest of its boxes that are not retired.
+    /// The latest of its nodes that are not retired.
     pub last_contact: Option<String>,
     pub backup_state: BackupState,
     /// The oldest among the newest backups of its volumes. Only with the state `saved`.
@@ -38,7 +38,7 @@ pub struct SiteStatus {
 pub enum SiteHealth {
     /// A service crashes or is unhealthy.
     Failing,
-    /// No working box is connected.
+    /// No working node is connected.
     #[default]
     Unknown,
     /// No service fails, but something needs an operator.
@@ -49,7 +49,7 @@ pub enum SiteHealth {
     /// No service is meant to run there.
     Idle,
     Healthy,
-    /// All its boxes are retired, and no other one is awaited.
+    /// All its nodes are retired, and no other one is awaited.
     Closed,
 }
 
@@ -107,7 +107,7 @@ pub struct SiteRelease {
     pub job_version: u64,
     /// The number of the project's release whose content this version has.
     pub release: Option<u64>,
-    /// Such as `release 7` or `v3`. A rollback that has spared a service is `release 7 undone`.
+    /// Such as `release 7` or `v3`. A rollback in which a service keeps its new image is `release 7 undone`.
     pub version_name: String,
     /// The newest version of the job would change something at the site.
     pub behind: bool,
@@ -145,13 +145,13 @@ pub struct SiteVolume {
     pub final_backup: Option<FinalBackupState>,
 }
 
-/// The backup that a box makes after its site was closed and its tasks have stopped.
+/// The backup that a node makes after its site was closed and its tasks have stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum FinalBackupState {
     Running,
-    /// The box is offline, or the cluster's backups are paused.
+    /// The node is offline, or the cluster's backups are paused.
     Postponed,
     /// It is repeated.
     Failed,
@@ -165,12 +165,12 @@ pub enum FinalBackupState {
 pub struct SiteSetting {
     pub namespace: String,
     pub path: String,
-    /// It was changed after the last contact of a box that is offline.
+    /// It was changed after the last contact of a node that is offline.
     pub undelivered: bool,
 }
 
 impl SiteStatus {
-    /// The number of boxes in each state, such as `1 ready, 1 retired`.
+    /// The number of nodes in each state, such as `1 ready, 1 retired`.
     pub fn box_summary(&self) -> String {
         let mut counts = std::collections::BTreeMap::<BoxState, usize>::new();
         for node in &self.boxes {
@@ -190,7 +190,7 @@ impl SiteStatus {
         self.releases.iter().map(describe).collect::<Vec<_>>().join(", ")
     }
 
-    /// The transfers of its boxes. Empty if there is none.
+    /// The transfers of its nodes. Empty if there is none.
     pub fn transfer_summary(&self) -> String {
         self.boxes.iter().filter_map(SiteBox::transfer_summary).collect::<Vec<_>>().join("; ")
     }

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReplacementRequest {
-    /// Empty: the only box with the site's data, or the only such box that is not ready.
+    /// Empty: the only node with the site's data, or the only such node that is not ready.
     #[serde(rename = "OldNodeID")]
     pub old_node_id: String,
-    /// Empty: the only box that waits, or else the next one that joins with an assignment to the site.
+    /// Empty: the only node that waits, or else the next one that joins with an assignment to the site.
     #[serde(rename = "NewNodeID")]
     pub new_node_id: String,
     /// Returns the plan, and changes nothing.
@@ -19,7 +19,7 @@ pub struct ReplacementRequest {
     pub accept_backups: bool,
     /// Allows the source `none`.
     pub accept_empty: bool,
-    /// Allows the deletion of the new box's own volumes of the same names. They can be recovered for a day.
+    /// Allows the deletion of the new node's own volumes of the same names. They can be recovered for a day.
     pub accept_deletion: bool,
 }
 
@@ -33,7 +33,7 @@ pub struct ReplacementStatus {
     pub plan: Option<ReplacementPlan>,
     /// Why it does not advance. The leader keeps trying.
     pub problem: String,
-    /// The boxes of the site that are retired.
+    /// The nodes of the site that are retired.
     #[serde(rename = "RetiredNodeIDs")]
     pub retired_node_ids: Vec<String>,
 }
@@ -43,15 +43,15 @@ pub struct ReplacementStatus {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReplacementPlan {
     pub old: ReplacementBox,
-    /// `null`: the next box that joins with an assignment to the site.
+    /// `null`: the next node that joins with an assignment to the site.
     pub new: Option<ReplacementBox>,
-    /// `false` if the old box is assigned to another site by now, and goes on working there.
+    /// `false` if the old node is assigned to another site by now, and goes on working there.
     pub retires_old: bool,
-    /// The site's volumes that are on the old box.
+    /// The site's volumes that are on the old node.
     pub volumes: Vec<ReplacedVolume>,
-    /// The names of the new box's own volumes that are deleted.
+    /// The names of the new node's own volumes that are deleted.
     pub deleted_volumes: Vec<String>,
-    /// The other volumes of a box that is retired. They stay there.
+    /// The other volumes of a node that is retired. They stay there.
     pub staying_volumes: Vec<StayingVolume>,
 }
 
@@ -92,7 +92,7 @@ pub struct ReplacedVolume {
     pub total_bytes: u64,
 }
 
-/// Where the new box gets the data of a volume.
+/// Where the new node gets the data of a volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
@@ -108,6 +108,6 @@ pub enum ReplacementSource {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SiteNodeRequest {
-    /// The site becomes the owner of the volumes that the box has from another site.
+    /// The site becomes the owner of the volumes that the node has from another site.
     pub with_data: bool,
 }

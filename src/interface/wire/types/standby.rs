@@ -123,7 +123,7 @@ impl VolumeSwitch {
             SwitchPhase::CatchingUp => "verifying and renewing the copy while the tasks run",
             SwitchPhase::Stopping => "stopping the tasks, and copying the last changes",
             SwitchPhase::Starting => "starting the tasks on the standby",
-            SwitchPhase::Returning => "going back",
+            SwitchPhase::Returning => "moving back",
             other => other.as_str(),
         };
         if self.reason.is_empty() { phase.to_owned() } else { format!("{phase}: {}", self.reason) }

@@ -65,7 +65,7 @@ pub struct HostVolume {
     /// The ids of the jobs that name it.
     #[serde(deserialize_with = "null_as_default")]
     pub jobs: Vec<String>,
-    /// A system job has made it for its node. It can only be moved between the boxes of a site.
+    /// A system job has made it for its node. It can only be moved between the nodes of a site.
     pub per_node: bool,
     /// When the data of a deleted volume is removed.
     pub recoverable_until: Option<String>,

@@ -64,7 +64,7 @@ pub enum MovedServices {
     /// A new move takes the volumes back to the source.
     Returning,
     Returned,
-    /// They do not work on the target, and the volumes cannot go back.
+    /// They do not work on the target, and the volumes cannot move back.
     Failed,
 }
 

@@ -48,9 +48,9 @@ impl Refusal {
         if self.bytes == 0 && self.inodes == 0 {
             format!("{disk} is nearly full")
         } else if self.disk.missing_bytes(self.bytes) == 0 {
-            format!("{disk} has no room for more files")
+            format!("{disk} has no space for more files")
         } else {
-            format!("{disk} has no room for {}", human_size(self.bytes))
+            format!("{disk} has no space for {}", human_size(self.bytes))
         }
     }
 
@@ -122,7 +122,7 @@ mod tests {
             refused(3 * GIB, 1),
             "the disk at / has no room for 3.0 GiB: it has 2.0 GiB free and keeps 1.0 GiB for tasks, so free at least 2.0 GiB more"
         );
-        assert_eq!(refused(1, 80), "the disk at / has no room for more files: it has only 150 free inodes, so delete 30 files there");
+        assert_eq!(refused(1, 80), "the disk at / has no space for more files: it has only 150 free inodes, so delete 30 files there");
     }
 
     #[test]

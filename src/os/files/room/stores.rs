@@ -65,7 +65,7 @@ pub fn register_parts(
     parts: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
     shrink: impl Fn(&Need<'_>) -> io::Result<()> + Send + Sync + 'static,
 ) -> Registration {
-    debug_assert!(!kind.is_data(), "data is never deleted for room");
+    debug_assert!(!kind.is_data(), "data is never deleted to free space");
     let store = Arc::new(Store { kind, directory, parts: Box::new(parts), shrink: Box::new(shrink) });
     let mut stores = lock(&STORES);
     stores.retain(|store| store.strong_count() > 0);
@@ -109,7 +109,11 @@ pub(super) fn shrink(need: &Need<'_>, disk: Disk, last: Kind) {
     while !is_met_when_settled(need)
         && let Some(store) = stores.next()
     {
-        tracing::info!(kind = store.kind.name(), missing_bytes = need.missing_bytes(), "the disk lacks room, so the oldest files give way");
+        tracing::info!(
+            kind = store.kind.name(),
+            missing_bytes = need.missing_bytes(),
+            "the disk lacks space, so the oldest files are deleted"
+        );
         store.shrink_for(need);
     }
 }
@@ -124,7 +128,7 @@ fn is_met_when_settled(need: &Need<'_>) -> bool {
 impl Store {
     fn shrink_for(&self, need: &Need<'_>) {
         if let Err(error) = (self.shrink)(need) {
-            tracing::warn!(%error, directory = %self.directory.display(), "cannot delete files to make room");
+            tracing::warn!(%error, directory = %self.directory.display(), "cannot delete files to free space");
         }
     }
 }

@@ -181,7 +181,7 @@ impl Backup<'_> {
         let pass = if is_spooled {
             self.copy_to_spool(&changed)?
         } else {
-            tracing::warn!("the disk has no room for copies of the changed files, so their writers stay paused during the upload");
+            tracing::warn!("the disk has no space for copies of the changed files, so their writers stay paused during the upload");
             self.archive(Some(self.root.clone()))?.0
         };
         if pass.unsteady_files + vanished > 0 {

@@ -165,7 +165,7 @@ where
             Err(error) => error,
         };
         let Some(refusal) = refusal_of(&error).cloned() else { return Err(error) };
-        tracing::warn!(%refusal, "a download has no room");
+        tracing::warn!(%refusal, "a download has no disk space");
         let began = tokio::time::Instant::now();
         if timeout(patience, until_there_is_room(&refusal)).await.is_err() {
             return Err(error);

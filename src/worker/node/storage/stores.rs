@@ -74,7 +74,7 @@ impl EndedAllocations {
                 break;
             }
             let before = self.bytes_of(id);
-            tracing::debug!(alloc = %id, "removing an ended allocation for room");
+            tracing::debug!(alloc = %id, "removing an ended allocation to free space");
             self.runners.remove_now(id);
             deleted_bytes += before.saturating_sub(self.bytes_of(id));
         }

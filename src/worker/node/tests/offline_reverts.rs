@@ -73,7 +73,7 @@ async fn node_goes_back_with_its_data_across_power_cuts_and_hands_over_to_the_se
     machine.servers.reachable.send_replace(true);
     node.registered().await;
     let report = machine.reported(&new, AllocClientStatus::Failed).await;
-    assert!(report.client_description.contains("went back to version 1"), "{}", report.client_description);
+    assert!(report.client_description.contains("rolled back to version 1"), "{}", report.client_description);
     machine.reported(&restored, AllocClientStatus::Running).await;
     assert!(!revived.is_running());
     assert_eq!(fs::read_to_string(sales(&node, &restored)).unwrap(), "2");

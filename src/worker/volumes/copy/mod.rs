@@ -75,9 +75,9 @@ pub enum CopyError {
     Interrupted(io::Error),
     #[error("{:.200}: {source}", path.to_string_lossy())]
     File { path: PathBuf, source: io::Error },
-    #[error("the disk is full: make room on it, or choose another node")]
+    #[error("the disk is full: free space on it, or choose another node")]
     DiskFull,
-    #[error("the data needs {}, but the disk has only {} free: make room on it, or choose another node", human_size(*needed), human_size(*free))]
+    #[error("the data needs {}, but the disk has only {} free: delete files on it, or choose another node", human_size(*needed), human_size(*free))]
     NoSpace { needed: u64, free: u64 },
     #[error("the other node cannot read {0}")]
     Sender(String),

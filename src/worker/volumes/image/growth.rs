@@ -69,7 +69,7 @@ impl Image {
             Some(space) => Ok(!space.is_full() || disk.room() > 0),
             None => Ok(self.exists() || disk.room() >= disk.headroom()),
         });
-        measured.inspect_err(|error| tracing::debug!(%error, "cannot measure the room of an image")).unwrap_or(true)
+        measured.inspect_err(|error| tracing::debug!(%error, "cannot measure the free space of an image")).unwrap_or(true)
     }
 
     pub(super) fn ask_for_growth(&self, growth: u64) -> Result<(), VolumeError> {

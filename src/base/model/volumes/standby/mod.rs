@@ -148,7 +148,7 @@ impl Readiness {
             Self::NoCopy => "has no complete copy",
             Self::Behind => "is behind",
             Self::Damaged => "has a damaged copy",
-            Self::NoRoom => "has no room on its disk",
+            Self::NoRoom => "has no space on its disk",
             Self::NotEligible => "is not eligible",
             Self::CannotRunJobs => "could not run the jobs",
             Self::LacksImages => "lacks an image or artifact of the jobs",

@@ -120,7 +120,7 @@ impl Rehearsal<'_> {
                     self.report.warnings.push(shortage.clone());
                     self.report.shortages.push(shortage);
                 } else {
-                    self.report.obstacles.push(finding(&format!("has no room on other nodes ({why}); stop other work, or add a node")));
+                    self.report.obstacles.push(finding(&format!("does not fit on other nodes ({why}); stop other work, or add a node")));
                 }
             } else if let Some(request) = self.state.volume_requests(row).find(|request| request.writes()) {
                 let name = request.source_of(row.index);

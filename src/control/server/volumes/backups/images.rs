@@ -48,7 +48,7 @@ pub trait ImageParts: Send + Sync + 'static {
 pub(super) enum TransferError {
     #[error("no ready node has it: start its node, or push it again")]
     NoHolder,
-    #[error("the leader's data directory has no room for a copy")]
+    #[error("the leader's data directory has no space for a copy")]
     NoRoom,
     #[error("the server is starting or stopping")]
     NotConnected,

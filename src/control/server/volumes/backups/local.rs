@@ -26,7 +26,7 @@ pub(super) enum LocalError {
     NoSnapshot,
     #[error("a local snapshot can be restored only on its own node: restore into a new volume with -into, and move that")]
     OtherNode,
-    #[error("the box of the volume's site is being replaced: wait for the end of that")]
+    #[error("the node of the volume's site is being replaced: wait for the end of that")]
     SiteReplacement,
 }
 

@@ -208,7 +208,7 @@ fn of_switch(situation: &Situation<'_>) -> Option<String> {
     }
     let starting = situation.set.standby.active_switch().filter(|switch| switch.phase == SwitchPhase::Starting)?;
     let reason = starting.reason.as_ref()?;
-    Some(format!("{reason}; the volume goes back when {} is ready and eligible", situation.name_of(starting.from)))
+    Some(format!("{reason}; the volume moves back when {} is ready and eligible", situation.name_of(starting.from)))
 }
 
 fn of_blocked_leases(situation: &Situation<'_>) -> Option<String> {

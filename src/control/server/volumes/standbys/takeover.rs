@@ -195,7 +195,7 @@ pub(super) fn abandon(situation: &Situation<'_>, setback: Setback) -> (Step, Com
 fn failed_switch(situation: &Situation<'_>, setback: &Setback) -> Option<Switch> {
     let Some(switch) = situation.set.standby.active_switch() else { return situation.set.standby.switch.clone() };
     let reason = match &switch.reason {
-        Some(first) => format!("{first}; the volume could not go back, because {setback}"),
+        Some(first) => format!("{first}; the volume could not move back, because {setback}"),
         None => setback.to_string(),
     };
     Some(Switch { reason: Some(reason.into()), ..switch.in_phase(SwitchPhase::Failed, situation.now) })

@@ -286,7 +286,7 @@ impl Follower<'_> {
         }
         let Some(rollback) = &release.rollback else { return Ok(Some(LEFT.to_owned())) };
         if !rollback.stopped {
-            note("Going back to the previous version:");
+            note("Rolling back to the previous version:");
         }
         let mut printer = Printer::new(self.session.style);
         let mut started_at = Instant::now();
@@ -312,7 +312,7 @@ impl Follower<'_> {
         let release = self.release.record()?;
         let rollback = release.rollback.as_ref()?;
         if self.status.latest_release.as_ref().is_some_and(|latest| latest.number > release.number) {
-            return Some(format!("The project was going back, and {}.", self.successor()));
+            return Some(format!("The project was rolling back, and {}.", self.successor()));
         }
         if rollback.misses_sites {
             return Some(printable(&release.outcome));
@@ -347,7 +347,7 @@ impl Follower<'_> {
         if !rollback.spared.is_empty() {
             let number = rollback.release.map_or_else(|| "NUMBER".to_owned(), |number| number.to_string());
             text += &format!(
-                "\n`pannier compose rollback {number}` takes that back, too. If two versions may use a volume at once, unlike that of a \
+                "\n`pannier compose rollback {number}` rolls that back, too. If two versions may use a volume at once, unlike that of a \
                  database, give it `x-pannier: {{shared: true}}`."
             );
         }

@@ -45,7 +45,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The servers are upgraded first, the leader last, and then a few nodes at a time. Tasks keep running. The command waits until each agent is
 /// ready again, and stops at the first one that is not. That agent returns to its earlier program by itself.
 ///
-/// Agents that already run the program are skipped, so you can interrupt the command and run it again. To go back, run it with the earlier
+/// Agents that already run the program are skipped, so you can interrupt the command and run it again. To roll back, run it with the earlier
 /// program. A server whose data the earlier program cannot read keeps the newer one.
 ///
 /// Nodes with a site or a metered link download the program from the servers, and go on after a lost link. The command waits for them until

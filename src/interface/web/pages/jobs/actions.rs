@@ -137,7 +137,7 @@ pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Html {
     let state = deployment.progress.map(|progress| progress.state);
     let reverts = deployment.groups.values().any(|group| group.auto_revert);
     let fails = if reverts {
-        "Ends the deployment, and reverts the job to its last stable version."
+        "Ends the deployment, and rolls the job back to its last stable version."
     } else {
         "Ends the deployment. The instances that it has placed keep running."
     };

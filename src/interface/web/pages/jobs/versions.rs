@@ -69,7 +69,7 @@ fn can_go_back(version: &Version, all: &[Version]) -> bool {
 fn go_back(context: &PageContext, version: &Version) -> Html {
     match (version.name, version.job.project_key()) {
         (VersionName::Release(number), Some(project)) => {
-            html! { a class="button" href=(releases::address(&project, number)) { "Go back to release " (number) "…" } }
+            html! { a class="button" href=(releases::address(&project, number)) { "Roll back to release " (number) "…" } }
         }
         (VersionName::Version(number), _) => revert(context, &version.job.key, number),
         _ => html! {},
@@ -81,7 +81,7 @@ fn revert(context: &PageContext, key: &JobKey, number: u64) -> Html {
     let action = Action {
         name: "revert-job",
         target: &number.to_string(),
-        label: &format!("Go back to version {number}…"),
+        label: &format!("Roll back to version {number}…"),
         effect: format!(
             "Registers version {number} again as a new version, with its image digests and its own variables. Data, and \
              variables that an operator has set, stay. Migrations do not run again. Instances are replaced as the job's update block says.{starts}"

@@ -73,7 +73,7 @@ pub fn volumes(context: &PageContext, node: &Node, measured: &[HostVolume]) -> H
 }
 
 pub fn disk(disk: &NodeDisk) -> Html {
-    let headings = html! { th { "Content" } th class="number" { "Size" } th { "For room" } };
+    let headings = html! { th { "Content" } th class="number" { "Size" } th { "For space" } };
     let rows = html! {
         @for content in &disk.contents {
             tr {

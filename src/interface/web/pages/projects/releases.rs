@@ -89,7 +89,7 @@ fn cancel(context: &PageContext, key: &JobKey, release: &ProjectRelease) -> Html
         name: "cancel-release",
         target: &number,
         label: "Cancel the release…",
-        effect: "Ends the release as failed. By default, the project goes back to what ran before.".to_owned(),
+        effect: "Ends the release as failed. By default, the project rolls back to what ran before.".to_owned(),
         command: format!("pannier operator api -X PUT {}", quoted(&project_api::cancel_address(key, release.number))).into(),
         subject: Subject::None,
         hidden: &[("namespace", &*key.namespace), ("project", &*key.id), ("release", &number)],

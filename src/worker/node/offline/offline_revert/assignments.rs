@@ -67,7 +67,7 @@ async fn keep_stopped(shared: &Shared, runners: &Runners, batch: &AssignmentBatc
         let images = KeptImages::beside(&shared.config.run_root());
         let run_dirs = view.run_dirs;
         if let Err(error) = blocking::run(move || images.add(id, &run_dirs)).await.flatten() {
-            tracing::warn!(alloc = %id, %error, "cannot protect the images of the last healthy version; going back may need the registry");
+            tracing::warn!(alloc = %id, %error, "cannot protect the images of the last healthy version; a rollback may need the registry");
         }
     }
 }

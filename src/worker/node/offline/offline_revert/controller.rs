@@ -112,7 +112,7 @@ impl Controller {
             self.waiting_since.remove(job);
         }
         if let Decision::GoBack { revive, abandon, version } = &decision {
-            tracing::warn!(job = %job.id, version = *version, "an update cannot succeed without the servers; going back to the last healthy version");
+            tracing::warn!(job = %job.id, version = *version, "an update cannot succeed without the servers; rolling back to the last healthy version");
             for kept in record.kept.iter_mut().filter(|kept| revive.contains(&kept.id)) {
                 let Some(old) = find(members, kept.id) else { continue };
                 kept.phase = Phase::Revived;

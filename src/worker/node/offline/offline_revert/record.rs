@@ -86,7 +86,7 @@ impl Reverts {
         let read = fs::read(client_dir.join(FILE)).and_then(|bytes| serde_json::from_slice::<Record>(&bytes).map_err(io::Error::other));
         let record = read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::error!(%error, file = FILE, "cannot read the last healthy versions; updates in progress need the servers to go back");
+                tracing::error!(%error, file = FILE, "cannot read the last healthy versions; updates in progress need the servers to roll back");
             }
             Record::default()
         });
@@ -109,7 +109,7 @@ impl Reverts {
     /// Says why the node has abandoned this allocation, if it has.
     pub fn why_abandoned(&self, id: AllocId) -> Option<String> {
         let version = self.record.borrow().abandoned.iter().find(|abandoned| abandoned.id == id)?.restored_version;
-        Some(format!("{ABANDONED}, so the node went back to version {version}"))
+        Some(format!("{ABANDONED}, so the node rolled back to version {version}"))
     }
 
     pub fn health(&self, id: AllocId) -> Option<bool> {
@@ -183,7 +183,7 @@ impl Reverts {
             write_durably(&client_dir, FILE, &serde_json::to_string(&stored)?)
         };
         if let Err(error) = blocking::run(write).await.flatten() {
-            tracing::warn!(%error, "cannot record the last healthy versions; after a reboot, the node needs the servers to go back");
+            tracing::warn!(%error, "cannot record the last healthy versions; after a reboot, the node needs the servers to roll back");
         }
         self.record.send_replace(record);
     }

@@ -197,7 +197,7 @@ impl ResultArchive {
                 if fits()? {
                     return Ok(());
                 }
-                tracing::debug!(alloc = %id, "deleting the result of a run for lack of room");
+                tracing::debug!(alloc = %id, "deleting the result of a run for lack of disk space");
                 self.remove_from(&hour, id, indexed_bytes)?;
             }
             // Small records share their blocks, which only this frees. A new result may have arrived meanwhile.

@@ -57,7 +57,7 @@ impl DiskCopy {
         blocking::run(move || emptied.set_len(0)).await??;
         let needed = disk.file.metadata()?.blocks() * 512;
         let no_room =
-            || Failure::from(format!("the node's data directory has no room for a copy of {} MiB: free some space", needed >> 20));
+            || Failure::from(format!("the node's data directory has no space for a copy of {} MiB: free some space", needed >> 20));
         if !Need::new(&self.path, needed).free_up() {
             return Err(no_room());
         }

@@ -262,7 +262,7 @@ impl Images {
         if self.store.initialized() || !ImageStore::has_layers(&self.place.images) {
             return self.store.get();
         }
-        room::block_on(self.store())?.inspect_err(|error| tracing::debug!(%error, "cannot open the images to make room")).ok()
+        room::block_on(self.store())?.inspect_err(|error| tracing::debug!(%error, "cannot open the images to free space")).ok()
     }
 
     fn unused_layers(&self, store: &ImageStore) -> Vec<PathBuf> {
@@ -275,7 +275,7 @@ impl Images {
         for kept in [&irreplaceable | &self.of_stopped_containers(), irreplaceable] {
             let removed = store.make_room(&kept, need)?;
             if !removed.images.is_empty() {
-                tracing::info!(images = removed.images.len(), layers = removed.layers, "removed unused container images to make room");
+                tracing::info!(images = removed.images.len(), layers = removed.layers, "removed unused container images to free space");
             }
         }
         Ok(())

@@ -33,7 +33,7 @@ fn a_node_without_room_fails_the_release_before_any_site_changes() {
         let fleet = after_release(shops, 0, 1001);
         let deployment = fleet.deployment();
         assert_eq!((deployment.status, fleet.running("new")), (DeploymentStatus::Failed, vec![]));
-        let lack = format!("site shop{} (memory: it asks for 1,001 MiB, and there is room for 1,000 MiB)", shops - 1);
+        let lack = format!("site shop{} (memory: it asks for 1,001 MiB, and 1,000 MiB is free)", shops - 1);
         assert!(deployment.status_description.contains(&lack), "{}", deployment.status_description);
     }
 }
