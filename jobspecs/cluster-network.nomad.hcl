@@ -1,4 +1,4 @@
-# A database that only one service may call, as postgres:5432, from any node. See `pannier docs cluster-network`.
+# A database that only one service may call, as postgres:5432, from any node. See `pannier docs networking`.
 #
 #   pannier network enable    # the cluster network is off by default, except in a dev agent
 #   pannier job run cluster-network.nomad.hcl

@@ -1,5 +1,5 @@
 # A site that has no instance after 30 s without a request. The next request starts one, and waits for it. `pannier ingress list` shows
-# the address, and `pannier job scaling-events scale-to-zero` each change of the count. See `pannier docs scale-to-zero`.
+# the address, and `pannier job scaling-events scale-to-zero` each change of the count. See `pannier docs autoscaling`.
 #
 # The ingress is on in a dev agent. Elsewhere, install the node with `pannier install -ingress`, or add `ingress { enabled = true }` to
 # its configuration.

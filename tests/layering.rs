@@ -1,4 +1,4 @@
-//! Checks the dependencies between the crates of `src/`, as `cargo metadata` reports them. `src/manual/architecture.md` describes the
+//! Checks the dependencies between the crates of `src/`, as `cargo metadata` reports them. `src/ARCHITECTURE.md` describes the
 //! crates. Dependencies of tests are not restricted.
 
 use std::collections::{BTreeMap, BTreeSet};

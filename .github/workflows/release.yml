@@ -1,4 +1,4 @@
-# A tag such as v0.17.0 makes a release. See "A new version" in src/manual/contributing.md.
+# A tag such as v0.17.0 makes a release. See "A new version" in src/CONTRIBUTING.md.
 name: Release
 
 on:

@@ -30,7 +30,7 @@ fn start() -> Option<TestAgent> {
 
 /// The code block of the manual that has this text.
 fn recipe(part: &str) -> String {
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/src/manual/workflows.md")).expect("the page");
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/src/manual/runs.md")).expect("the page");
     let block = page.split("```").skip(1).step_by(2).find(|block| block.contains(part)).expect("a recipe");
     block.split_once('\n').expect("a language").1.to_owned()
 }

@@ -66,7 +66,7 @@ impl From<DownloadError> for Problem {
 fn advice(error: &DownloadError) -> &'static str {
     match error {
         DownloadError::Status { code: 401 | 403, .. } => {
-            ": it wants other credentials; give them in the URL, in `headers` or in `options`; see `pannier docs downloads`"
+            ": it wants other credentials; give them in the URL, in `headers` or in `options`; see `pannier docs containers`"
         }
         DownloadError::Status { code: 404 | 410, .. } => ": there is no such file",
         DownloadError::TooLarge { .. } => "; client.artifact.http_max_size in the agent's configuration allows more",

@@ -1,5 +1,5 @@
 //! Whether something fits onto a node. The scheduler, `apply` and the node share this function, so no committed state oversubscribes a node
-//! (rule 4 of `src/manual/architecture.md`).
+//! (rule 4 of `src/ARCHITECTURE.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! The only writer of the state: a pure function from (state, index, command) to (state, reply, changes).
 //!
-//! It is deterministic (rule 1 of `src/manual/architecture.md`): no clock, no randomness, no I/O, no unordered
+//! It is deterministic (rule 1 of `src/ARCHITECTURE.md`): no clock, no randomness, no I/O, no unordered
 //! map. Ids and times are part of the command.
 
 mod admission;

@@ -101,7 +101,7 @@ pub fn number(key: &str, value: &str) -> Result<u32, String> {
 
 /// The value is not quoted: it may be a secret.
 pub fn unsupported(key: &str) -> String {
-    format!("{key:?} is not supported, or not with this value: remove it, or write an `ingress` block; see `pannier docs ingress-tags`")
+    format!("{key:?} is not supported, or not with this value: remove it, or write an `ingress` block; see `pannier docs ingress`")
 }
 
 /// Like [`unsupported`], but suggests one of `known` if `part` of the key looks mistyped.

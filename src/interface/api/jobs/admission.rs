@@ -93,6 +93,6 @@ fn vault_role_warning(state: &State, job: &Job) -> Option<String> {
     let mut tasks = job.groups.iter().flat_map(|group| group.tasks.iter().map(move |task| (group, task)));
     let (group, task) = tasks.find(|(_, task)| task.vault().is_some_and(|vault| !vault.role.is_empty()))?;
     let has_vault = state.nodes().any(|node| node.attributes.contains_key(VAULT_ATTRIBUTE));
-    let problem = "has no effect, because no node uses a Vault: the task reads the variables of this cluster; see `pannier docs vault`";
+    let problem = "has no effect, because no node uses a Vault: the task reads the variables of this cluster; see `pannier docs variables`";
     (!has_vault).then(|| format!("job.group[{}].task[{}].vault.role: {problem}", group.name, task.name))
 }

@@ -88,7 +88,7 @@ pub struct Fields {
     /// Use this method for logins that name none
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = ArgAction::Set, value_parser = switch)]
     default: Option<bool>,
-    /// The whole configuration in JSON, `@FILE`, or `-` for standard input; see `pannier docs login`
+    /// The whole configuration in JSON, `@FILE`, or `-` for standard input; see `pannier docs access`
     #[arg(long, value_name = "JSON")]
     config: Option<String>,
     /// Print JSON

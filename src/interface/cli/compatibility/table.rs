@@ -73,7 +73,7 @@ pub const FLAGS: &[(&str, &str, Flag)] = &[
         "hcl1",
         Flag::Refused("job files are read as HCL2. `pannier job validate` checks one"),
     ),
-    ("job init,init", "connect", Flag::Ignored("services reach each other without a proxy. See `pannier docs cluster-network`")),
+    ("job init,init", "connect", Flag::Ignored("services reach each other without a proxy. See `pannier docs networking`")),
     ("monitor,operator debug", "log-include-location", Flag::Ignored("log lines have no source location")),
     (
         "operator autopilot set-config",

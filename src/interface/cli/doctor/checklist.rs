@@ -1,4 +1,4 @@
-//! Judges the responses of the API by the list in the manual's `production.md`.
+//! Judges the responses of the API by the checklist in the manual's `installation.md`.
 
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ pub fn run(connection: &Connection, json: bool) -> Outcome {
     show(json, &findings, || findings.iter().map(Finding::line).collect::<Vec<_>>().join("\n"))?;
     let has = |verdict: Verdict| findings.iter().any(|finding| finding.verdict == verdict);
     if has(Verdict::Broken) {
-        bail!("the cluster does not pass the checklist: see `pannier docs production`");
+        bail!("the cluster does not pass the checklist: see `pannier docs installation`");
     }
     Ok(if has(Verdict::Unknown) { Exit::NotAchieved } else { Exit::Ok })
 }

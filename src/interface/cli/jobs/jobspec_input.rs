@@ -130,7 +130,7 @@ fn parse(args: &JobspecArgs, namespace: Option<&str>, mut source: String, target
         pannier_jobspec::parse(&pannier_jobspec::Input { source: &source, file: name, variables: &variables, files: Some(&LocalFiles) })
     };
     let mut parsed = parsed.map_err(|problems| match is_for_kubernetes(&source) {
-        true => anyhow!("{:?} is a file for Kubernetes; `pannier docs from-kubernetes` shows how to write the same as a job file", args.path),
+        true => anyhow!("{:?} is a file for Kubernetes; `pannier docs concepts` shows how to write the same as a job file", args.path),
         false if args.json && !source.trim_start().starts_with('{') => anyhow!(
             "{name:?} is not JSON, but -json says that the job file is. Leave out -json; `job run -wait -result-json` prints the result as JSON"
         ),

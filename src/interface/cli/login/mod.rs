@@ -69,7 +69,7 @@ impl LoginArgs {
 
 fn choose<'a>(methods: &'a [AclAuthMethodListStub], name: Option<&str>) -> anyhow::Result<&'a AclAuthMethodListStub> {
     if methods.is_empty() {
-        bail!("the cluster has no auth method: `pannier docs login` shows how to add one");
+        bail!("the cluster has no auth method: `pannier docs access` shows how to add one");
     }
     let known = methods.iter().map(|method| method.name.as_str()).collect::<Vec<_>>().join(", ");
     methods.iter().find(|method| name.map_or(method.default, |name| method.name == name)).ok_or_else(|| match name {

@@ -50,7 +50,7 @@ pub(super) fn settings(status: &NetworkStatus, style: Style) -> String {
 
 fn render(status: &NetworkStatus, has_events: bool, style: Style) -> String {
     if status.phase == Phase::Off.name() {
-        return "The cluster network is off. `pannier network enable` turns it on; see `pannier docs cluster-network`.".to_owned();
+        return "The cluster network is off. `pannier network enable` turns it on; see `pannier docs networking`.".to_owned();
     }
     let mut nodes = Table::new(["Node", "Status", "Blocks", "Tunnel"]);
     let mut peers = Table::new(["Node", "Peer", "Path", "Round Trip", "Last Handshake", "MTU"]);

@@ -31,7 +31,7 @@ pub fn render(context: &PageContext) -> Html {
         @else { (components::table(&html! { th { "Namespace" } th { "Description" } th { "Quota" } th class="number" { "Jobs" } }, &rows)) }
         @for quota in &quotas { @if let Some(usage) = state.quota_usage(&quota.name) { (usage_of(quota, &usage)) } }
         @if quotas.is_empty() && state.allows(Capability::QuotaWrite, Resource::Cluster) {
-            p class="quiet" { "There are no quotas. To limit what a namespace may use, see " a href="/ui/docs/quotas" { "quotas" } "." }
+            p class="quiet" { "There are no quotas. To limit what a namespace may use, see " a href="/ui/docs/namespaces" { "quotas" } "." }
         }
     };
     layout::page(context, "Namespaces", ADDRESS, &content)

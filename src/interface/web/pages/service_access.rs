@@ -41,6 +41,6 @@ pub fn section(context: &PageContext) -> Html {
             }
         },
     );
-    let help = html! { a href="/ui/docs/cluster-network" { "Rules" } };
+    let help = html! { a href="/ui/docs/networking" { "Rules" } };
     components::section("Who may call whom", "besides a service's own group, its node and the ingress", &help, &table)
 }

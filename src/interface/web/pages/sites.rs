@@ -22,7 +22,7 @@ pub async fn list(context: &PageContext, page: usize) -> Html {
         th { "Site" } th { "Health" } th class="extra" { "Nodes" } th class="wide" { "Release" }
         th class="wide" { "Last contact" } th class="wide" { "Last backup" }
     };
-    let help = html! { p { "A node belongs to the site in its metadata. See " a href="/ui/docs/fleets" { "Fleets" } "." } };
+    let help = html! { p { "A node belongs to the site in its metadata. See " a href="/ui/docs/sites" { "Fleets" } "." } };
     let content = html! {
         (components::title("Sites", &html! {}, &html! {}))
         @if sites.is_empty() { (components::empty("There are no sites.", &help)) }

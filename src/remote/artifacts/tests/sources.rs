@@ -27,7 +27,7 @@ async fn servers_see_headers_passwords_and_the_rest_of_the_options() {
         refused,
         format!(
             "failed to download artifact \"http://{server}/file\": the server answered with status 401: it wants other credentials; \
-             give them in the URL, in `headers` or in `options`; see `pannier docs downloads`"
+             give them in the URL, in `headers` or in `options`; see `pannier docs containers`"
         )
     );
 }

@@ -289,6 +289,7 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
+    use pannier_strict_disk::StrictDisk;
 
     fn gzip(content: &[u8]) -> Vec<u8> {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -329,5 +330,26 @@ mod tests {
         send(5, bytes.len(), Some(digest)).unwrap();
         assert!(blobs.reserve("team", digest));
         assert!(!blobs.reserve("other", digest) && blobs.open_pushed("other", digest).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_held_image_survives_a_power_cut() {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(disk) = StrictDisk::watch(directory.path()) else { return };
+        let layer = Digest::of(b"a layer");
+        let config = format!(r#"{{"architecture":"amd64","os":"linux","rootfs":{{"type":"layers","diff_ids":["{layer}"]}}}}"#);
+        let digest = Digest::of(config.as_bytes());
+        let image = PushedId { namespace: "team".to_owned(), digest, repository: format!("pushed.invalid/team/{digest}") };
+        let blobs = Blobs::new(directory.path().to_owned(), 0);
+        for part in [b"a layer", config.as_bytes()] {
+            blobs.upload("team", &Chunk { upload: 1, offset: 0, bytes: &gzip(part), digest: Some(Digest::of(part)) }).unwrap();
+        }
+        blobs.copy_once(&image).await.unwrap();
+        drop(blobs);
+        disk.cut_power();
+
+        let reopened = Blobs::new(directory.path().to_owned(), 0);
+        assert!(matches!(reopened.hold(std::slice::from_ref(&image)).unwrap()[..], [CopyState::Complete(_)]));
+        assert_eq!(fs::read(reopened.held(&image).join(layer.hex())).unwrap(), gzip(b"a layer"));
     }
 }

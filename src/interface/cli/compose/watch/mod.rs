@@ -72,7 +72,7 @@ struct Watched {
 pub fn require_rules(project: &Project, services: &[String]) -> anyhow::Result<()> {
     let mut named = project.services.iter().filter(|service| services.is_empty() || services.contains(&service.name));
     if named.all(|service| service.watch.is_empty()) {
-        bail!("no service has rules in `develop.watch`; `pannier docs developing` has an example");
+        bail!("no service has rules in `develop.watch`; `pannier docs compose` has an example");
     }
     Ok(())
 }

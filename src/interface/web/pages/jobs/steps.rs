@@ -37,7 +37,7 @@ pub fn render(context: &PageContext, name: &str, page: usize) -> Option<Html> {
     let (shown, parts) = Order::new(&address(job), &[], "").part(&rows, page);
     let content = html! {
         (crate::pages::jobs::facts::header(context, job, &condition, Tab::Steps))
-        @if rows.is_empty() { (components::empty("The job has no steps.", &html! { a href="/ui/docs/workflows" { "How to write a workflow" } })) }
+        @if rows.is_empty() { (components::empty("The job has no steps.", &html! { a href="/ui/docs/runs" { "How to write a workflow" } })) }
         @else {
             (components::section("All steps", &step_rows::counts(&rows), &html! {}, &html! { div class="card" { (table(&shown.iter().collect::<Vec<_>>())) } }))
             (parts)

@@ -111,7 +111,7 @@ impl Responses for TaskResponses<'_> {
                 }
             }
             Query::Secret { .. } | Query::Secrets { .. } | Query::Certificate { .. } => {
-                QueryResponse::Refused(format!("{query} needs a real Vault, and a `vault` block in the task; see `pannier docs vault`"))
+                QueryResponse::Refused(format!("{query} needs a real Vault, and a `vault` block in the task; see `pannier docs variables`"))
             }
             other => QueryResponse::Refused(format!("pannier has no data for {other} yet")),
         })
