@@ -4,6 +4,7 @@ use std::fs;
 
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../src/manual");
 const FENCE: &str = "```";
+const SECTION: &str = "\n## ";
 const OUTPUT_FENCE: &str = "```output\n";
 
 /// The longest line that a page may have.
@@ -24,6 +25,14 @@ impl Guide {
         let path = format!("{MANUAL}/{page}.md");
         let rest = fs::read_to_string(&path).expect("the page");
         Self { path, rest, substitutions: Vec::new(), lines: 0 }
+    }
+
+    /// Begins to read at the section with this heading.
+    pub fn open_at(page: &str, heading: &str) -> Self {
+        let mut guide = Self::open(page);
+        let start = guide.rest.find(&format!("{SECTION}{heading}\n")).expect("the page has the section");
+        guide.rest.drain(..start + SECTION.len());
+        guide
     }
 
     /// Replaces a text in the rest of the page.
@@ -98,6 +107,10 @@ impl Guide {
 
     pub fn has_more_blocks(&self) -> bool {
         self.rest.contains(FENCE)
+    }
+
+    pub fn section_has_more_blocks(&self) -> bool {
+        self.rest.split(SECTION).next().is_some_and(|section| section.contains(FENCE))
     }
 }
 

@@ -135,8 +135,8 @@ async fn site_of_revoked_box(client: &Client, id: &str) -> Option<String> {
 fn describe_revocation(member: &str, site: Option<&str>) -> String {
     match site {
         Some(site) => format!(
-            "{member} is revoked. `pannier site replace {}` gives its site another node.\nIf it was stolen, follow the steps under \"After \
-             a theft\" in `pannier docs sites`.",
+            "{member} is revoked. `pannier site replace {}` gives its site another node.\nIf it was stolen, follow the steps under \"When \
+             a machine is stolen\" in `pannier docs sites`.",
             quoted(site)
         ),
         None => format!(

@@ -1,4 +1,4 @@
-//! Runs each block of the guide `postgres-upgrade.md`. The cluster's test `story` follows the other guides.
+//! Runs each block of the upgrade of Postgres in `after-first-site.md`. The cluster's test `story` follows the other guides.
 
 mod shop;
 
@@ -13,19 +13,23 @@ use crate::compose_up::{PROGRAMS, Project};
 
 const ORDERS: &str = "select string_agg(item, ' ' order by item) from orders";
 
-/// The code blocks of a page.
-fn blocks(page: &str) -> Vec<String> {
-    let text = fs::read_to_string(format!("{}/src/manual/{page}.md", env!("CARGO_MANIFEST_DIR"))).expect("the page");
-    let fenced = text.split("```").skip(1).step_by(2);
+fn page(name: &str) -> String {
+    fs::read_to_string(format!("{}/src/manual/{name}.md", env!("CARGO_MANIFEST_DIR"))).expect("the page")
+}
+
+fn code_blocks(markdown: &str) -> Vec<String> {
+    let fenced = markdown.split("```").skip(1).step_by(2);
     fenced.map(|block| block.split_once('\n').expect("a language").1.to_owned()).collect()
 }
 
-fn all_blocks<const COUNT: usize>(page: &str) -> [String; COUNT] {
-    blocks(page).try_into().expect("the test knows each block of the page")
+fn blocks_of_section<const COUNT: usize>(name: &str, heading: &str) -> [String; COUNT] {
+    let text = page(name);
+    let section = text.split("\n## ").find(|section| section.starts_with(heading)).expect("the page has the section");
+    code_blocks(section).try_into().expect("the test knows each block of the section")
 }
 
-fn block_with(page: &str, text: &str) -> String {
-    blocks(page).into_iter().find(|block| block.contains(text)).expect("the page has the block")
+fn block_with(name: &str, text: &str) -> String {
+    code_blocks(&page(name)).into_iter().find(|block| block.contains(text)).expect("the page has the block")
 }
 
 /// A person's shell in the directory of the project.
@@ -79,7 +83,7 @@ fn postgres_keeps_its_rows_in_a_major_upgrade_and_can_go_back() {
     }
     let Some(old_root) = servers::unpacked("old-postgres") else { return };
     let Some(programs) = servers::postgres() else { return };
-    let [dump, changes, switch, load, start, go_back, clean_up] = all_blocks("postgres-upgrade");
+    let [dump, changes, switch, load, start, go_back, clean_up] = blocks_of_section("after-first-site", "Upgrade Postgres");
     let project = Project::with(shop::start_agent);
     let operator = Shell::of_operator(&project);
     shop::deploy(&operator, &shop::push_postgres(&project, "postgres:old", &old_root, &old_root.join("share")));

@@ -126,7 +126,7 @@ fn follow_sites(site: &Site) {
     server.run(&guide.file("On the new machine:"));
     let ask_release = || server.try_run("pannier compose exec -T --site shop-1 till sh -c 'echo $RELEASE'").1;
     assert!(comes_true(|| ask_release().trim() == "1.1"), "{}", server.try_run("pannier status").1);
-    assert!(!guide.has_more_blocks());
+    assert!(!guide.section_has_more_blocks());
 }
 
 #[test]

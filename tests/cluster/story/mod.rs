@@ -260,7 +260,8 @@ fn the_guides_work_as_written_on_one_cluster() {
     let is_told = || site.webhook.bodies("POST /services/").iter().any(|body| body.contains("shop_data has failed over"));
     assert!(comes_true(is_told), "{:?}", site.webhook.bodies(""));
     let status = site.machines()[0].1.run(&guide.typed("On a machine that is left:", 1));
-    guide.shows(&status, "has failed over");
+    // The jobs below the problems include those of the other guides.
+    guide.shows(status.split("\n\n").next().unwrap_or_default(), "has failed over");
     assert_visitors_served_by(&site, last_visitors, "1.1");
     wait_for_line(&site, "https://shop.example.org/uploads/old", "imported");
     wait_for_line(&site, "https://shop.example.org/uploads/new", "uploaded");

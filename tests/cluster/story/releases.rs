@@ -30,5 +30,5 @@ fn the_guide_to_releases_works_as_written() {
     let output = machine.run(&guide.file("so name the release:"));
     guide.shows(&output, "rollback to 1");
     assert_eq!(machine.run("pannier compose exec -T web sh -c 'echo $RELEASE'").trim(), "1.0");
-    assert!(!guide.has_more_blocks());
+    assert!(!guide.section_has_more_blocks());
 }

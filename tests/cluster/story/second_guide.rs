@@ -93,5 +93,5 @@ pub fn follow(site: &Site) {
     run(site, "pannier compose history\npannier compose rollback");
     let output = run(site, &guide.file("its volumes away:"));
     guide.shows(&output, "can be switched off");
-    assert!(!guide.has_more_blocks());
+    assert!(!guide.section_has_more_blocks());
 }

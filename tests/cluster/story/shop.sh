@@ -5,7 +5,12 @@ migrate) exec psql "$DATABASE_URL" -c "create table if not exists orders (name t
 ./report) exec psql "$DATABASE_URL" -Atc "select count(*) || ' orders' from orders" ;;
 worker) exec sleep 86400 ;;
 esac
-echo 'Traceback (most recent call last):'
+echo 'Listening on port 8000'
+[ "$RELEASE" != 1.2 ] || cat <<'END'
+Traceback (most recent call last):
+  File "shop/urls.py", line 4, in <module>
+ModuleNotFoundError: No module named 'payments'
+END
 busybox mkdir -p /tmp/site/cgi-bin
 cd /tmp/site
 [ "$RELEASE" = 1.2 ] || echo well >health

@@ -1,4 +1,4 @@
-//! Follows the guides `colleagues.md` and `staging.md` on the first site, after `after-first-site.md`.
+//! Follows the sections about a colleague in `access.md`, and about staging in `after-first-site.md`, on the first site.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -81,13 +81,14 @@ fn start_staging(site: &Site, guide: &mut Guide) {
 }
 
 pub fn follow(site: &Site) {
-    let (mut colleagues, mut staging) = (Guide::open("colleagues"), Guide::open("staging"));
+    let mut colleagues = Guide::open_at("access", "A colleague joins and leaves");
+    let mut staging = Guide::open_at("after-first-site", "Run staging beside production");
     alice_joins(site, &mut colleagues);
     start_staging(site, &mut staging);
     alice_leaves(site, &mut colleagues);
     wait_for_line(site, "https://staging.example.org/key", "TEST_KEY");
     site.machines()[0].1.run(&format!("cd staging\n{}", staging.file("delete its data:")));
-    assert!(!colleagues.has_more_blocks() && !staging.has_more_blocks());
+    assert!(!colleagues.section_has_more_blocks() && !staging.section_has_more_blocks());
 
     // The pipeline deploys all that the guides have added, and keeps the changed secret.
     let output = develop(site, "git push");
