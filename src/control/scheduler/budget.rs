@@ -146,8 +146,7 @@ impl<'a> Judge<'a> {
         }
         let vacated: BTreeMap<_, _> = vacated.into_iter().filter(|(slot, _)| !filled.contains(slot)).collect();
         let missing = if is_per_node { vacated.len() } else { (group.count as usize).saturating_sub(exempt + budget.places) };
-        // Nothing replaces the instances of a group that the job no longer has.
-        let counts_all = act == Act::Move && self.job.group(&group.name).is_some();
+        let counts_all = act == Act::Move;
         budget.may_move_unready &= vacated.is_empty();
         let vacancies = if counts_all { missing } else { missing.min(vacated.len()) };
         budget.has_vacancy = vacancies > vacated.values().filter(|is_stopping| **is_stopping).count();

@@ -42,6 +42,9 @@ fn allocations(publication: &Publication) -> Result<(), String> {
         // A disconnected allocation may have a successor already, and so may one that is moving.
         let wanted = state.allocations_of_job(key).filter(|row| !row.is_terminal() && row.history.next.is_none());
         let wanted = wanted.filter(|row| !row.desired_transition.migrate);
+        // With `same_node`, replicas follow the first instance of their job before the drain has marked them.
+        let is_drained = |node| state.node(node).is_some_and(|node| node.drain.is_some());
+        let wanted = wanted.filter(|row| !(state.job(key).is_some_and(|job| job.keeps_on_its_node(&row.group)) && is_drained(row.node_id)));
         // The instances of a removed group all serve until its successor is deployed, also one that has returned beside its replacement.
         let wanted = wanted.filter(|row| state.job(key).is_none_or(|job| job.group(&row.group).is_some()));
         // A canary has the name of the instance that it will replace, and all instances of a system job have one name.

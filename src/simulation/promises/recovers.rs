@@ -99,10 +99,12 @@ fn unused_machine(world: &World, app: usize) -> Option<Violation> {
     Some(Violation::of_app(Breach::TooFewInstances, app, format_args!("it does not use the empty machine {machine}")))
 }
 
-/// A switch goes back if its instance fails on the standby. Between two names of its group, there may be no instance to show that.
+/// A switch goes back if its instance fails on the standby. There is no instance to show that while the job is stopped, and there may be
+/// none between two names of its group.
 fn was_switched_without_image(world: &World, app: usize, instance: u32) -> bool {
     let lacks_image = world.volume(app, instance).is_some_and(|volume| !world.can_have_images(machine_of(volume.node), app));
-    lacks_image && world.has_ordered(app, &[JobAct::SwitchToStandby]) && world.has_ordered(app, &[JobAct::EditName])
+    let was_moved = world.has_ordered(app, &[JobAct::SwitchToStandby, JobAct::MoveVolume]);
+    lacks_image && was_moved && world.has_ordered(app, &[JobAct::EditName, JobAct::Stop])
 }
 
 /// Whether the data of an instance has outlived the death of a machine.

@@ -1,6 +1,6 @@
 //! Makes the job of an automatic rollback. [`pannier_model::sparing`] decides which services it spares.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::ended::would_run_again;
@@ -24,9 +24,11 @@ pub(super) fn reversion(current: &DeployedJob, earlier: &Job, failure: &ReleaseF
     runs.retain(|run| repeated.is_none_or(|first| first.spared.contains(&run.group.name)));
     let staying = spared_groups(earlier, &runs);
     let mut spared = BTreeSet::new();
+    let mut new_names = BTreeMap::new();
     for group in job.groups.iter_mut() {
         if let Some(kept) = staying.iter().find(|kept| kept.replaces.is_some_and(|old| old.name == group.name)) {
             spared.insert(kept.group.name.clone());
+            new_names.insert(group.name.clone(), kept.group.name.clone());
             *group = in_place_of(group, kept, failure);
         } else if would_run_again(current, earlier, group) {
             edit::only_create(group);
@@ -42,7 +44,7 @@ pub(super) fn reversion(current: &DeployedJob, earlier: &Job, failure: &ReleaseF
     if !spared.is_empty() {
         spared.extend(added.iter().map(|group| group.name.clone()));
         job.groups.extend(added);
-        keep_possible_dependencies(&mut job, earlier);
+        keep_possible_dependencies(&mut job, earlier, &new_names);
         edit::share_volumes(&mut job, Some(&current.job));
     }
     Reversion { job, spared, keeps_values: false, repeats_steps: false }
@@ -98,12 +100,20 @@ fn in_place_of(old: &TaskGroup, spared: &SparedGroup<'_>, failure: &ReleaseFailu
     kept
 }
 
-/// Leaves the services of `earlier` in their former order, after the added ones. The two orders together could have a cycle.
-fn keep_possible_dependencies(job: &mut Job, earlier: &Job) {
+/// Leaves the services of `earlier` in their former order, after the added ones. The two orders together could have a cycle. `new_names` has
+/// the name of each spared service by the one that it has in `earlier`.
+fn keep_possible_dependencies(job: &mut Job, earlier: &Job, new_names: &BTreeMap<Text, Text>) {
     let names: BTreeSet<Text> = job.groups.iter().map(|group| group.name.clone()).collect();
+    let new_name = |old: &Text| new_names.get(old).unwrap_or(old).clone();
+    let former: BTreeMap<Text, &TaskGroup> = earlier.groups.iter().map(|old| (new_name(&old.name), old)).collect();
     for group in job.groups.iter_mut() {
-        group.depends_on.retain(|needed| needed.job.is_none() && earlier.group(&needed.group).is_none());
-        group.depends_on.extend(earlier.group(&group.name).into_iter().flat_map(|old| old.depends_on.clone()));
+        group.depends_on.retain(|needed| needed.job.is_none() && !former.contains_key(&needed.group));
+        for mut needed in former.get(&group.name).into_iter().flat_map(|old| old.depends_on.clone()) {
+            if needed.job.is_none() {
+                needed.group = new_name(&needed.group);
+            }
+            group.depends_on.push(needed);
+        }
         group.depends_on.retain(|needed| needed.job.is_some() || names.contains(&needed.group));
     }
 }

@@ -13,7 +13,7 @@ use crate::offline::offline_cache::{GivenUp, Instance, Terms};
 use crate::offline::offline_revert::has_auto_revert;
 use crate::task_runner::{RestartReason, TaskInput};
 use pannier_model::settings::SettingsStatus;
-use pannier_model::{StopReason, TaskGroup, Text, event_kind};
+use pannier_model::{LifecycleHook, StopReason, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::restart_turn::{GIVEN_UP_DETAIL, REASON_DETAIL};
 use pannier_runtime::driver::LaunchEvent;
 use pannier_util::clock::Timestamp;
@@ -88,7 +88,7 @@ impl AllocRunner {
     /// Judges a task that has failed for good on trial, before that ends the allocation. Nothing would replace it on this node.
     pub(super) fn judge_final_failure(&mut self) {
         let has_failed = self.tasks.slots.values().any(|slot| slot.machine.is_dead() && slot.machine.state().failed);
-        if has_failed && self.settings.is_some() && self.read_versions(Instance::is_unproven) == Some(true) {
+        if has_failed && self.settings.is_some() {
             self.judge();
         }
     }
@@ -184,7 +184,7 @@ impl AllocRunner {
     }
 
     fn restart_reverted_tasks(&mut self) {
-        let is_ending = self.tasks.slots.values().any(|slot| slot.machine.is_being_killed());
+        let is_ending = self.tasks.slots.values().any(|slot| slot.machine.is_being_killed()) || self.has_begun_cleanup();
         for task in self.read_versions(Instance::tasks_to_restart).unwrap_or_default() {
             // A task that runs or starts stays marked until its next start, so that the next agent knows of it.
             let machine = self.tasks.slots.get(&task).map(|slot| &slot.machine);
@@ -195,6 +195,13 @@ impl AllocRunner {
                 self.feed(&task, TaskInput::Restart(RestartReason::Template));
             }
         }
+    }
+
+    /// Whether a poststop task has had its turn. It relies on the end of the other tasks.
+    fn has_begun_cleanup(&self) -> bool {
+        let is_cleanup = |task: &&Task| task.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.hook == LifecycleHook::Poststop);
+        let mut cleanups = self.group().into_iter().flat_map(|group| &group.tasks).filter(is_cleanup);
+        cleanups.any(|task| self.tasks.slots.get(&task.name).is_some_and(|slot| !slot.machine.is_waiting()))
     }
 
     fn announce_reverts(&mut self, announced: &mut Vec<GivenUp>) {
