@@ -42,6 +42,7 @@ impl QuotaUsage {
         add(QuotaResource::Cpu, requested.cpu.0);
         add(QuotaResource::Cores, requested.cores.into());
         add(QuotaResource::Memory, requested.memory.0);
+        // It counts also while oversubscription is off.
         add(QuotaResource::MemoryMax, group.memory_max().0);
         for device in group.tasks.iter().flat_map(|task| &task.resources.devices) {
             add(QuotaResource::Device(device.name.clone()), device.count.saturating_mul(device.share.0.into()));

@@ -18,6 +18,7 @@ use pannier_model::{AllocId, Allocation, Job, NodeId, StopReason, TaskGroup, Tex
 use pannier_util::clock::Timestamp;
 
 /// The failure may be the run's own, such as a misspelt program. So only this many failed starts of an instance are repeated.
+/// That uses none of the run's retries, but counts as an attempt.
 const MAX_REPEATS: u32 = 2;
 
 /// The nodes that a group must not use.

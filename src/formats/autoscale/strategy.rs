@@ -67,6 +67,8 @@ impl Check {
             Strategy::PassThrough => rounded_up(value),
             Strategy::Target { target, tolerance } => self.wanted_for_target(target, tolerance, reading, count),
             Strategy::Threshold { lower, upper, action, trigger } => {
+                // Each evaluation adds one value. If the window holds fewer than `trigger`, all values of a full window must be within the
+                // bounds.
                 let kept = ((self.window.as_secs_f64() / interval.as_secs_f64()) as usize).clamp(1, MAX_POINTS);
                 points.push_back((lower..upper).contains(&value));
                 points.drain(..points.len().saturating_sub(kept));

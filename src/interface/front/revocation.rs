@@ -28,6 +28,7 @@ use pannier_util::query_string;
 /// A server checks at least this often. Nothing signals the end of a task's identity, or a step of the clock.
 const SERVER_INTERVAL: Duration = Duration::from_secs(30);
 
+/// How often a node asks the servers whether the caller of a stream still has its rights.
 const NODE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A node ends a stream that the servers have not confirmed for this long. An election must not end it.
@@ -54,8 +55,10 @@ struct Admission {
 
 /// Why a request cannot go on.
 enum End {
+    /// A blocking query gets a 403, and a stream is cut off.
     Denied,
-    /// It is still allowed, but its response is filtered with rights that the caller no longer has.
+    /// It is still allowed, but its response is filtered with rights that the caller no longer has. A blocking query gets a 503, and can be
+    /// repeated.
     RightsChanged,
 }
 

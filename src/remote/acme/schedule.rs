@@ -27,7 +27,8 @@ pub fn renewal_time(issued: &IssuedCertificate, window: Option<&RenewalWindow>) 
     wanted.min(issued.not_after - life / 10).max(issued.stored_at + HOUR.min(life / 3))
 }
 
-/// Whether the successor of a certificate can no longer wait for the operator.
+/// Whether the successor of a certificate can no longer wait for the operator. That is so within a sixth of the lifetime before the expiry,
+/// but at least a day and at most 15 days.
 pub fn is_urgent(issued: &IssuedCertificate, now: Timestamp) -> bool {
     let life = issued.not_after.since(issued.not_before);
     // A CA asks for such an early renewal before it revokes a certificate.

@@ -21,7 +21,7 @@ pub(crate) fn sign(
     issuer: &str,
     now: Timestamp,
 ) -> Result<String, &'static str> {
-    // Some providers refuse a list with one audience.
+    // Some providers refuse a list with one audience. Without an `Audience`, it is the issuer.
     let audience = match assertion.audiences.as_slice() {
         [] => json!(issuer),
         [one] => json!(one),

@@ -12,7 +12,7 @@ use pannier_util::sync::lock;
 /// The age at which a value is fetched again. A key that the provider has withdrawn is accepted for this long.
 const FRESH: Duration = Duration::from_secs(300);
 
-/// How long a value is used while it cannot be fetched.
+/// How long a value is used while it cannot be fetched. It is only in the leader's memory.
 const USABLE: Duration = Duration::from_secs(3600);
 
 /// The least time between two fetches.

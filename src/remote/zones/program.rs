@@ -1,4 +1,6 @@
 //! An operator's program as a provider: `get NAME. TYPE` prints the values, and `set NAME. TYPE TTL VALUE...` replaces them.
+//!
+//! Only addresses, aliases and texts are asked for, so MX records and delegations are not seen.
 
 use std::path::Path;
 use std::process::Stdio;

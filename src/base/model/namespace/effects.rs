@@ -109,6 +109,7 @@ fn modes_of_task(group: &TaskGroup, task: &Task) -> Vec<NetworkMode> {
         // A borrowed network is judged at its owner.
         mode if mode.starts_with("group:") => Vec::new(),
         mode if mode.starts_with("container:") && group.tasks.iter().all(is_container) => Vec::new(),
+        // The node computes the mode, so both must be allowed.
         mode if mode.contains("${") => vec![NetworkMode::Host, NetworkMode::Bridge],
         _ => vec![NetworkMode::Bridge],
     }

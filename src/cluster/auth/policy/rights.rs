@@ -247,6 +247,7 @@ impl Rights {
             Resource::Variable { namespace, path } => {
                 let of_namespace = Decision(false, self.set(Kind::Namespace).find(namespace, "").filter(|merged| merged.rule.grant.denies));
                 let paths = self.set(Kind::Variable);
+                // A path with `*` needs one rule that covers all of it, and no rule within it that lacks the capability.
                 let exception = path
                     .strip_suffix('*')
                     .and_then(|prefix| paths.within(namespace).find(|merged| merged.rule.overlaps(prefix) && !allows(merged.rule.grant)));

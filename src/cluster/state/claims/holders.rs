@@ -41,7 +41,8 @@ impl Holder {
         self.owner.namespace == *namespace && self.has_address_of(claim) && !self.claim.covers(&start)
     }
 
-    /// Whether the holder's path still gets its requests once `job` has `claim`.
+    /// Whether the holder's path still gets its requests once `job` has `claim`. A shorter path can take them by its `priority`, or by
+    /// passing TLS through.
     pub fn keeps_requests(&self, job: &Job, claim: &Claim) -> bool {
         let may_be_outranked = claim.covers(&self.claim) && Precedence::of(job, claim).can_win_over(&self.precedence);
         self.is_beside(&job.key.namespace, claim) && !may_be_outranked

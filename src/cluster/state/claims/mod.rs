@@ -67,7 +67,9 @@ impl State {
         refused
     }
 
-    /// The claims of `job` that its stored version lacks, or with which it could now win over longer paths.
+    /// The claims of `job` that its stored version lacks, or with which it could now win over longer paths. Only these are checked. So a
+    /// job keeps a name whose `share` entry is removed, and the value of a variable in a service name is not checked again. Only the newest
+    /// version holds names, even while older instances run.
     pub fn new_claims(&self, job: &Job) -> Vec<Claim> {
         let Some(stored) = self.job(&job.key) else { return job.claims().into_iter().collect() };
         let mut kept = stored.claims();
@@ -96,7 +98,8 @@ impl State {
         self.objects::<AclPolicy>().next().is_some()
     }
 
-    /// Whether the removal of this stopped job would let strangers take one of its hosts or ports.
+    /// Whether the removal of this stopped job would let strangers take one of its hosts or ports. Garbage collection then keeps it. A job
+    /// that was collected before the first policy has no names left.
     pub fn reserves_routes(&self, job: &Job) -> bool {
         let is_unserved = |claim: &Claim| {
             let holders = self.claim_holders(&job.key.namespace, claim);
@@ -105,6 +108,8 @@ impl State {
         self.has_limited_submitters() && job.claims().iter().filter(|claim| matches!(claim, Claim::Route { .. })).any(is_unserved)
     }
 
+    /// The first owner whose consent is missing. If several jobs have the name, and none is the guest of another, each must agree. A job
+    /// may add paths below its own, except in the path of another job. A host is free for its namespace beside the paths that others have.
     fn objecting_owner(&self, job: &Job, claim: &Claim, may_submit: &dyn Fn(&JobKey) -> bool) -> Option<JobKey> {
         let own = job.owner();
         let all_jobs = JobKey::new(own.namespace.clone(), ALL_JOBS);
@@ -122,6 +127,7 @@ impl State {
             let is_below = |holder: &Holder| holder.owner.namespace == own.namespace && holder.claim != *held && held.covers(&holder.claim);
             return holders.iter().find(|holder| is_below(holder) && objects(holder)).map(|holder| holder.owner.clone());
         }
+        // A computed service name could become that of another job, unless it begins with the job's own id.
         let own_prefix = format!("{}-", own.id.to_ascii_lowercase());
         if claim.computed_prefix().is_some_and(|prefix| !prefix.starts_with(&own_prefix)) && !may_submit(&all_jobs) {
             return Some(all_jobs);

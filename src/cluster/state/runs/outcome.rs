@@ -53,6 +53,7 @@ impl State {
         match job.status {
             JobStatus::Pending => Some(RunStatus::Queued),
             JobStatus::Running => Some(RunStatus::Running),
+            // A cancelled run counts as running until its tasks have ended, or are lost with their node.
             JobStatus::Dead => self.allocations_since(job, job.create_index).any(Allocation::occupies).then_some(RunStatus::Running),
         }
     }

@@ -152,6 +152,7 @@ impl Requirements {
             .chain(checks.map(|check| UnmetRequirement::Constraint(check.text().clone())))
     }
 
+    /// While the cluster network is on, a group with `allow` or `transparent_proxy` runs only on its members, even in a system job.
     fn lacks_network(&self, node: &Node) -> bool {
         self.needs_network && !node.attributes.contains_key(CLUSTER_NETWORK)
     }

@@ -28,6 +28,7 @@ pub fn instances<'a>(state: &'a State, job: &JobKey, group: &'a str) -> impl Ite
 /// For how long the measurements of the instance have counted. Those of its start do not: many programs need much more then.
 fn warm_for(state: &State, row: &Allocation, now: Timestamp) -> Option<Duration> {
     let update = state.job(&row.job.key)?.group(&row.group)?.update.as_ref();
+    // An instance is measured once it has run for its `min_healthy_time` and one measurement more.
     let warm_up = update.map_or(MEASURING_TIME, |update| update.min_healthy_time) + MEASURING_TIME;
     // The node's clock may be ahead of ours, or behind.
     let started_at = row.task_states.values().filter_map(|task| task.started_at).max()?.min(row.modify_time).max(row.create_time);

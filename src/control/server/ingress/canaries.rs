@@ -42,7 +42,7 @@ impl Controller for CanaryWatcher {
     }
 }
 
-/// The deployments that must fail, each with its description.
+/// The deployments that must fail, each with its description. Errors are added up for each route, over all ingress nodes.
 fn failures(state: &State, reports: &BTreeMap<NodeId, Received>) -> BTreeMap<DeploymentId, (Arc<Deployment>, String)> {
     let mut sums: BTreeMap<(DeploymentId, &str), (u64, u64)> = BTreeMap::new();
     for responses in reports.values().flat_map(|received| &received.report.canaries) {

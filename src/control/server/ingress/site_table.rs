@@ -39,6 +39,7 @@ impl Share {
     }
 }
 
+/// The routes of the groups that run at the site, or are constrained to it. The paths that other groups have on these hosts are refused.
 fn of_site(state: &State, name: &Text, whole: &SharedRoutes) -> SharedRoutes {
     let boxes = state.security().sites.nodes.iter().filter(|(_, site)| *site == name);
     let rows = boxes.flat_map(|(node, _)| state.allocations_on_node(*node)).filter(|row| holds_routes(state, row));

@@ -153,6 +153,7 @@ fn find_files(task: &Task, add: Add<'_>) {
 /// `nomadVar` and the provider `nomad` are not listed: the servers give them only the task's own variables, and those of its policies.
 fn find_variables(task: &Task, add: Add<'_>) {
     let vault = task.vault();
+    // With `env = false` and `disable_file = true`, the task never sees the token.
     if vault.as_ref().is_some_and(|vault| vault.env || vault.file) {
         add(Privilege::Variable(SECRETS.to_owned()), "vault");
     }

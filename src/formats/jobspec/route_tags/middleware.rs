@@ -242,6 +242,7 @@ fn headers(options: &BTreeMap<&str, &str>, route: &mut Ingress, notes: &mut Vec<
                 response.entry(name).or_insert_with(|| fixed.to_owned());
             }
         } else if key == "accesscontrolalloworiginlist" || key == "accesscontrolalloworigin" {
+            // Every response gets the header, so it has `*` or else the first origin of the list.
             let origin = list(value).find(|origin| *origin == "*").or_else(|| list(value).next()).unwrap_or_default();
             response.insert("access-control-allow-origin", origin.to_owned());
             notes.push("the ingress adds the CORS headers, but the instances must answer OPTIONS requests with a status of 2xx".to_owned());

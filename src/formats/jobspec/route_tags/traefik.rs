@@ -223,6 +223,7 @@ fn routes(
             _ => return Err(unknown(key, key, &[&PLAIN_OPTIONS[..], &["middlewares"]].concat())),
         }
     }
+    // Without `entrypoints`, a router with TLS is on `websecure`, and any other on `web`.
     let default = if has_tls || is_passthrough { "websecure" } else { "web" };
     let names = options.get("entrypoints").map_or(default, String::as_str).to_ascii_lowercase();
     let mut entries = Vec::new();

@@ -17,6 +17,7 @@ impl Variables {
             values.insert(format!("NOMAD_META_{}", key.to_uppercase()), value.clone());
             values.insert(format!("NOMAD_META_{key}"), value.clone());
         }
+        // `NOMAD_DC` is known only in a job with one datacenter.
         let datacenter = job.datacenters.first().filter(|name| job.datacenters.len() == 1 && !name.contains('*'));
         let named = [
             ("NOMAD_JOB_NAME", Some(&job.name)),

@@ -10,6 +10,7 @@ use crate::ApiError;
 use pannier_model::security::Digest;
 use pannier_util::sync::lock;
 
+/// For each token or JWT, within [`PERIOD`].
 const MAX_USES: u32 = 30;
 const PERIOD: Duration = Duration::from_secs(10 * 60);
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::batch::Batch;
 use crate::unread::{Slot, Unread};
 
+/// Without `event_buffer_size`, the history has this many indexes or [`DEFAULT_BYTES`], whichever is less.
 const DEFAULT_INDEXES: usize = 10_000;
 const DEFAULT_BYTES: usize = 4 << 20;
 /// The memory that each index of `event_buffer_size` allows.

@@ -14,7 +14,8 @@ use pannier_model::public_issuer::PublicIssuer;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
-/// The token for an identity that `issuer` has signed. `None` if no rule gives it a right.
+/// The token for an identity that `issuer` has signed. `None` if no rule gives it a right. Policies and roles that do not exist are
+/// skipped, and their names are logged.
 pub(crate) fn bind(state: &State, method: &AuthMethod, issuer: &str, identity: &Identity, now: Timestamp) -> Option<NewToken> {
     let (mut is_management, mut policies, mut roles) = (false, BTreeSet::<Text>::new(), BTreeSet::new());
     // A missing claim must not turn `team-${value.name}` into the name of another role.

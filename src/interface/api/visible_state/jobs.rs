@@ -104,7 +104,7 @@ impl VisibleState {
         self.state.scaling_events(key).filter(|_| self.reads_job(key))
     }
 
-    /// The source text of this version of a job.
+    /// The source text of this version of a job. It cannot be redacted, so a caller from whom passwords are hidden gets none.
     pub fn submission(&self, job: &Job) -> Option<&Arc<Submission>> {
         self.state.submission(&job.reference()).filter(|_| self.reads_job(&job.key) && !self.hides_credentials_of(job))
     }

@@ -181,7 +181,8 @@ fn starting_replica<'a>(
     starting.find(|other| rows.iter().any(|row| chosen.is_replica(row, other) && is_running(row)))
 }
 
-/// Has the leader restart all services, so that it goes on without this command. Returns `false` if the leader cannot do that.
+/// Has the leader restart all services, so that it goes on without this command. Returns `false` if the leader cannot do that. That is so
+/// if a container is stopped or paused, if the containers belong to several jobs, or beside another restart.
 async fn restart_services(client: &Client, services: &[String], rows: &[AllocationListStub], timeout: Option<u32>) -> anyhow::Result<bool> {
     let Some(first) = rows.first() else { return Ok(false) };
     // The leader starts no stopped container: a user may have stopped it after the request.

@@ -1,4 +1,6 @@
 //! The file in which a user keeps the addresses and tokens of clusters.
+//!
+//! It is `pannier/contexts.json` in `$XDG_CONFIG_HOME` or `~/.config`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};

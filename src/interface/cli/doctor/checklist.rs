@@ -253,7 +253,7 @@ fn room(dry_runs: &[(String, NodeMaintenance)]) -> Judgement {
     worst(problems, format!("the cluster can do without any one of its {} ready nodes", dry_runs.len()))
 }
 
-/// Judges a job that should run at all times, if it lacks instances.
+/// Judges a job that should run at all times, if it lacks instances. It is broken if none runs, and else limited.
 fn missing_instances(job: &JobListStub) -> Option<Judgement> {
     use ConditionStatus::{Failed, Restarting, Starting, Unhealthy, Unplaced};
     let condition = job.job_summary.as_ref()?.condition.as_ref()?;

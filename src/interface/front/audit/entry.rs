@@ -154,6 +154,7 @@ impl<'a> Entry<'a> {
         match self.sensitivity {
             _ if result == AuditResult::Denied => Some(Stream::Denied),
             None => None,
+            // The failures of callers without any rights, and changes that are refused with a 4xx, go with the denied requests.
             Some(_) if result != AuditResult::Ok && !has_shown_rights => Some(Stream::Denied),
             Some(Sensitivity::Change) if (400..500).contains(&self.record.status) => Some(Stream::Denied),
             Some(Sensitivity::Change) => Some(Stream::Changes),

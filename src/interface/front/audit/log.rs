@@ -2,6 +2,8 @@
 //!
 //! A request only puts its record into a queue, so a slow or full disk delays no request. A task empties the queue as soon as it has
 //! something; an idle agent has no thread and no timer for it.
+//!
+//! A crash can therefore lose the last records.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

@@ -6,6 +6,8 @@
 //! | served or denied by a node itself | that node, which also sends a copy to a server; see `node_copies` |
 //!
 //! `entry` builds the record of a request, `log` writes it, and `search` reads the records of all servers.
+//!
+//! Root's commands try loopback before the socket, so a denied record of a local user may precede that of root.
 
 mod body_copy;
 mod entry;

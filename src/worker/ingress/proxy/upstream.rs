@@ -34,6 +34,7 @@ const SMALL_BODY: u64 = 16 * 1024;
 const REFUSALS_FOR_NEW_CONNECTION: u8 = 2;
 /// From this refusal on, the request goes to another instance, even that of a sticky client.
 const REFUSALS_FOR_NEXT_INSTANCE: u8 = 3;
+/// A request that is refused unprocessed gets this many attempts, with any method.
 const MAX_REFUSALS: u8 = 8;
 
 const REFUSED: &str = "the instance refused the request without processing it; send it again";

@@ -24,6 +24,8 @@ impl Layout {
         group.tasks.iter().map(Self::of_task).fold(least, Self::max)
     }
 
+    /// A container needs no `tmp` unless it gets files from the node. With `task_directories = false`, it can also do without `local`,
+    /// `secrets`, `alloc/data` and `alloc/tmp`.
     fn of_task(task: &Task) -> Self {
         let is_container = matches!(&*task.driver, "docker" | "podman");
         if !is_container || gets_files(task) || mount_sources(&task.config).any(may_be_in_allocation) {

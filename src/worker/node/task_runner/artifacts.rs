@@ -147,7 +147,7 @@ pub async fn fetch_boot_image(
     download(request, &wanted).await
 }
 
-/// Whether an artifact is just the image from which the task's boot disk is copied.
+/// Whether an artifact is just the image from which the task's boot disk is copied. It is downloaded only if that disk does not exist yet.
 fn is_boot_image(task: &Task, artifact: &Request) -> bool {
     let image = task.config.text("image_path");
     if task.boot_disk().is_none() || image.is_empty() {

@@ -124,6 +124,7 @@ impl ShimHandle {
 
     /// Shuts a virtual machine down. The guest has the time `grace`, after which QEMU is told to exit. Returns whether the task has ended.
     async fn shut_down(&self, machine: &MachinePlan, grace: Duration) -> bool {
+        // After half of the time, the guest agent is asked to shut down.
         let by_button = if machine.has_agent { grace / 2 } else { grace };
         let presses = u32::try_from(by_button.as_secs() / PRESS_INTERVAL.as_secs()).unwrap_or(u32::MAX).max(1);
         let buttons = (0..presses).map(|_| (Ending::PowerButton, by_button / presses));

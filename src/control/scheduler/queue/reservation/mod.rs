@@ -370,7 +370,8 @@ pub fn can_use_any_room(view: &dyn StateView, job: &Job, group: &TaskGroup) -> b
     can_hold_room(view, job, group) && distinct_hosts(job, group).is_none()
 }
 
-/// Whether room on one node is enough, and the round can tell on which.
+/// Whether room on one node is enough, and the round can tell on which. That is not so with a managed or `per_alloc` volume,
+/// `distinct_property`, a constraint on another job, or instances that must start together.
 fn can_hold_room(view: &dyn StateView, job: &Job, group: &TaskGroup) -> bool {
     let has_distinct_property = distinct_properties(job, group).next().is_some();
     let depends_on_instances = is_placed_together(job) || has_distinct_property || !neighbours::required_by(job).is_empty();

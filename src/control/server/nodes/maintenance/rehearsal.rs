@@ -114,7 +114,7 @@ impl Rehearsal<'_> {
             let finding = |text: &str| about(&job.key, &group.name, text);
             if let Some(metrics) = outcome.failed.get(&group.name) {
                 let (missing, why) = (metrics.coalesced_failures + 1, reasons(metrics));
-                // The drain would wait for ever if more were missing than may move at once.
+                // The drain would wait for ever if more were missing than may move at once. Fewer are only a warning.
                 if missing < group.count && missing <= group.migrate.clone().unwrap_or_default().max_parallel.max(1) {
                     let shortage = finding(&format!("runs with {} of {} instances: {why}", group.count - missing, group.count));
                     self.report.warnings.push(shortage.clone());

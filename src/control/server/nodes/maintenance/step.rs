@@ -128,6 +128,7 @@ fn after_report(maintenance: &Maintenance, report: &MaintenanceReport) -> Step {
     if let Some(pending) = report.pending.first() {
         return Step::Wait(Wait::Pending(pending.clone()));
     }
+    // A leader hands over its role only if the maintenance's token may ask for that.
     finish(report.is_leader && maintenance.permissions.may_hand_over, 0)
 }
 

@@ -58,7 +58,8 @@ impl Security {
     }
 }
 
-/// Whether the profile leaves a container what it was granted. It would forbid mounts, and access to the node's processes and settings.
+/// Whether the profile leaves a container what it was granted. It would forbid mounts, and access to the node's processes and settings. So
+/// a container has none with `privileged`, `sys_admin`, the node's processes or `systempaths=unconfined`.
 pub fn fits_apparmor(settings: &Settings) -> bool {
     let acts_on_node = settings.privileged
         || settings.host_pid
