@@ -68,7 +68,7 @@ impl Request {
                 let text = format!("```\n{}\n```", message.text(DISCORD_TEXT, |text| text.replace('`', "\u{2cb}")));
                 json!({"content": text, "allowed_mentions": {"parse": []}, "flags": NO_PREVIEWS}).to_string()
             }
-            // The title is in the query, because headers are for ASCII.
+            // The title is in the query, because headers are for ASCII. A critical message has a high priority, and a warning the default.
             WebhookFormat::Ntfy => {
                 let (title, priority) = (message.title(), if message.is_critical() { "high" } else { "default" });
                 let title = &title[..title.floor_char_boundary(NTFY_TITLE)];

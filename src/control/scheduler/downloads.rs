@@ -196,6 +196,7 @@ fn has_same_sources(view: &dyn StateView, row: &Allocation, job: &Job, group: &T
         && group.tasks.iter().all(|task| old_group.task(&task.name).is_some_and(|old| is_same(task, old)))
 }
 
+/// The pause before a node that has returned repeats a failed download.
 const LATE_RETRY: Duration = Duration::from_secs(120);
 
 /// When late nodes get another deployment, if this one has failed only in a download. That has stopped no instance.

@@ -22,6 +22,7 @@ pub(super) fn may_overlap(state: &State, old: &Job) -> bool {
 pub(super) fn is_unproven(state: &State, job: &Job, now: Timestamp) -> bool {
     let live = || state.allocations_of_job(&job.key).filter(|row| !row.is_terminal());
     let is_unscheduled = job.job_type == JobType::System && live().next().is_none();
+    // A renamed Compose project gets the routes only when its release has succeeded.
     let release = job.project_key().and_then(|project| state.latest_release(&project));
     is_unscheduled
         || release.is_some_and(|release| !release.phase.has_worked())

@@ -33,6 +33,7 @@ impl Guard for TlsGuard {
         let admitting = async move {
             let mut first = [0];
             stream.peek(&mut first).await?;
+            // TLS shares the port with plain HTTP, also on loopback and with `tls { http = false }`. A login in the browser needs it.
             if first[0] == TLS_HANDSHAKE {
                 return Ok(Box::new(acceptor.accept(stream).await?) as Box<dyn Stream>);
             }

@@ -12,6 +12,7 @@ use pannier_util::clock::Timestamp;
 pub const MAX_LINES: usize = 10_000;
 pub const MAX_CONTEXT: usize = 1000;
 pub(crate) const MAX_BYTES: usize = 2 << 20;
+/// The most runs that one page lists.
 pub(crate) const MAX_RUNS: usize = 1000;
 
 /// Identifies and orders a line. A key with only a time is before all lines of that time.

@@ -77,6 +77,7 @@ impl Plugins {
         self.call(&volume.plugin, "delete", variables, TIMEOUT).await.map(drop)
     }
 
+    /// The variables that `create` and `delete` share. `create` also gets the capacities in bytes, and `delete` gets `DHV_CREATED_PATH`.
     fn variables(&self, volume: &Volume) -> Vec<(&'static str, String)> {
         vec![
             ("DHV_VOLUMES_DIR", self.volumes_dir.display().to_string()),

@@ -61,6 +61,7 @@ impl Job {
     }
 }
 
+/// A policy sets its own limit with `on_exit_codes`, or in the mode `fail` with other `attempts` or another `interval` than the default.
 fn has_own_limit(policy: &RestartPolicy, job_type: JobType) -> bool {
     let default = RestartPolicy::default_for(job_type);
     let has_own_attempts = policy.attempts != default.attempts || policy.interval != default.interval;

@@ -11,7 +11,8 @@ use pannier_rpc::node_data::NodeEntry;
 use pannier_state::State;
 
 impl Server {
-    /// The response for [`pannier_rpc::node_data::ALL_ADDRESSES`].
+    /// The response for [`pannier_rpc::node_data::ALL_ADDRESSES`]. A server counts with its advertised address, and a node with those that
+    /// it has reported. Any other address that leads to a machine, as by NAT, must be in `public_addresses`.
     pub(super) fn address_entries(&self, state: &State) -> Vec<NodeEntry> {
         let mut addresses = stored_addresses(state);
         addresses.extend(self.raft().members().iter().filter_map(|member| without_port(&member.address)));

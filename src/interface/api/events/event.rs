@@ -44,6 +44,7 @@ impl Event {
                     (None, _) => "JobDeregistered",
                     (Some(job), false) if job.stop && before.as_ref().is_some_and(|before| !before.stop) => "JobDeregistered",
                     (Some(_), true) => "JobRegistered",
+                    // What the job knows of a followed tag has changed, as by a new digest in the mode `notify`.
                     (Some(job), false) if before.as_ref().is_some_and(|before| before.image_tags != job.image_tags) => "ImageTagUpdated",
                     // The status follows from another change.
                     (Some(_), false) => "EvaluationUpdated",

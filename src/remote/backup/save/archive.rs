@@ -60,6 +60,7 @@ impl Backup<'_> {
         Ok((Pass { read_bytes, unsteady_files }, short_files))
     }
 
+    /// Whether the source has lost all its files, or all their bytes, since the parent snapshot. Nothing is saved then.
     /// Directories do not count: a new file system has `lost+found`, and programs create theirs.
     fn is_emptied(&self) -> bool {
         let has_files = self.entries.iter().any(|entry| entry.node_type != NodeType::Dir);

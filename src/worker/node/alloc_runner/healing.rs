@@ -8,6 +8,7 @@ use pannier_model::endpoint::ServiceStatus;
 use pannier_model::event_kind::HEALTH_CHECK_CODE;
 use pannier_model::{TaskEvent, TaskState, Text};
 
+/// How long a container may stay unhealthy. The time doubles with each restart, up to the longest one.
 const FIRST_WAIT: Duration = Duration::from_secs(30);
 const LONGEST_WAIT: Duration = Duration::from_secs(15 * 60);
 

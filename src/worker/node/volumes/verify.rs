@@ -20,7 +20,7 @@ pub(super) fn volume(shared: &Shared, volume: &Volume, path: PathBuf) -> Result<
     identity::check(&path, &identity_record(&shared.config, volume.id)).map(|()| path)
 }
 
-/// Checks a `host_volume` of the node's configuration.
+/// Checks a `host_volume` of the node's configuration. It fails while the disk of that path is not mounted, so the task waits.
 pub(super) fn configured(config: &NodeConfig, name: &str) -> Result<(), VolumeError> {
     let Some(volume) = config.host_volumes.get(name) else { return Ok(()) };
     let record = config.client_dir().join("host-volume-identities").join(format!("{}.mount", name.replace('/', "%2F")));

@@ -254,6 +254,7 @@ impl AllocRunner {
         is_held && only_waits && !self.is_over() && self.shared.followed.is_offline()
     }
 
+    /// A user's restart starts an instance that waits for the servers only if it is pinned, and they have not rejected this node.
     fn start_offline(&mut self) -> Result<(), NodeError> {
         if self.shared.is_rejected() {
             return Err(NodeError::NeedsServers { alloc: self.id(), reason: RestartRefusal::Rejected });

@@ -6,6 +6,7 @@ use super::{TaskEffect, TaskMachine};
 use crate::task_runner::restart::{Ending, with_jitter};
 use pannier_util::clock::Timestamp;
 
+/// The pauses between the attempts grow from this one to [`MAX_DELAY`].
 const MIN_DELAY: Duration = Duration::from_secs(1);
 /// An error that counts as permanent seldom ends within seconds.
 const MIN_DELAY_AFTER_PERMANENT_ERROR: Duration = Duration::from_secs(10);
