@@ -104,8 +104,8 @@ pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconc
     if decision.deployment.is_none() || has_succeeded || !works(row) || is_superseded(context, groups, row.node_id) {
         return false;
     }
-    let is_node_in_service = context.view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready && node.drain.is_none());
-    if row.desired_transition.migrate || context.displaced.contains(&row.id) || !is_node_in_service {
+    let is_node_ready = context.view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready);
+    if row.desired_transition.migrate || context.displaced.contains(&row.id) || !is_node_ready {
         return false;
     }
     if groups.iter().any(|own| *own.group.name == *name) {
