@@ -22,3 +22,26 @@ pub fn join(directory: &Path, path: &Path) -> PathBuf {
     }
     joined
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn neither_links_nor_dots_lead_outside_or_into_git() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap().join("root");
+        std::fs::create_dir_all(root.join(".GIT")).unwrap();
+        for (name, target) in [("up", ".."), ("own", "."), ("broken", "nowhere")] {
+            symlink(target, root.join(name)).unwrap();
+        }
+        for (path, expected) in
+            [("missing/file", true), ("own/x", true), ("../x", false), ("up/x", false), ("broken", false), (".GIT/config", false)]
+        {
+            assert_eq!(is_inside(&root, &root.join(path)), expected, "{path}");
+        }
+        assert_eq!(join(Path::new("/a/b"), Path::new("./../c")), Path::new("/a/c"));
+    }
+}

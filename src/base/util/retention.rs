@@ -89,4 +89,12 @@ mod tests {
             assert_eq!(kept, expected, "{retention:?}");
         }
     }
+
+    #[test]
+    fn two_retentions_are_compared_rule_by_rule() {
+        let none = Retention::default();
+        let (own, other) = (Retention { last: 3, daily: 7, weekly: 1, ..none }, Retention { last: 3, daily: 2, weekly: 4, ..none });
+        assert_eq!(own.union(other), Retention { weekly: 4, ..own });
+        assert_eq!(own.above(other), Retention { daily: 7, ..none });
+    }
 }

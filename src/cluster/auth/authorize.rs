@@ -212,4 +212,45 @@ mod tests {
             assert_eq!(allowed, expected, "{capability:?} {resource:?}");
         }
     }
+
+    fn client(policy: &str) -> Arc<crate::principal::Client> {
+        let rights = crate::policy::Rights::of_policies(&["own".into()], |_| Some(policy.into()));
+        Arc::new(crate::principal::Client { rights, is_anonymous: false })
+    }
+
+    #[test]
+    fn a_limited_principal_has_its_grants_and_no_others() {
+        let job = JobKey::new("default", "web");
+        let node = Principal::Node(Arc::new(NodeScope {
+            node: NodeId(1),
+            jobs: [].into(),
+            allocations: [].into(),
+            predecessors: [].into(),
+            incoming_volumes: [].into(),
+            images: [].into(),
+        }));
+        for (principal, granted) in [
+            (Principal::Client(client(r#"namespace "default" { policy = "read" }"#)), Capability::ReadJob),
+            (Principal::Approved(Capability::ReadLogs), Capability::ReadLogs),
+            (Principal::Loopback(Loopback::Monitoring), Capability::MetricsRead),
+            (node, Capability::LogCopy),
+        ] {
+            assert!(authorize(&principal, granted, Resource::Job(&job)), "{granted:?}");
+            assert!(!authorize(&principal, Capability::RegisterJob, Resource::Job(&job)), "{granted:?}");
+        }
+    }
+
+    #[test]
+    fn the_policies_of_a_workload_do_not_reach_the_variables_of_sites() {
+        let workload = Principal::Workload(Arc::new(Workload {
+            namespace: "default".into(),
+            job: "web".into(),
+            group: "g".into(),
+            task: "t".into(),
+            reads_secrets: false,
+            policies: Some(client(r#"namespace "default" { variables { path "*" { capabilities = ["read"] } } }"#)),
+        }));
+        let reads = |path| authorize(&workload, Capability::VariablesRead, Resource::Variable { namespace: "default", path });
+        assert_eq!([reads("shared/key"), reads("nomad/sites/north")], [true, false]);
+    }
 }

@@ -182,4 +182,12 @@ mod tests {
         public.verify(&RSA_PKCS1_2048_8192_SHA256, signed.as_bytes(), &decode(signature)).unwrap();
         assert_eq!(verify([&key].into_iter(), &token, Timestamp(1)), None, "this cluster takes EdDSA alone");
     }
+
+    #[test]
+    fn a_key_with_an_rsa_pair_still_signs_with_eddsa() {
+        let key = SigningKey { rsa: Some(key::generate_rsa().unwrap()), ..key::generate(Timestamp(1)).unwrap() };
+        let claims = Claims { aud: Audience::default(), ..claims() };
+        assert!(!serde_json::to_string(&claims).unwrap().contains("aud"));
+        assert_eq!(verify([&key].into_iter(), &sign(&key, Algorithm::EdDsa, &claims).unwrap(), Timestamp(1)), Some(claims));
+    }
 }

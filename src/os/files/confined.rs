@@ -81,4 +81,21 @@ mod tests {
         }
         assert_eq!([opens("own"), opens("up")], [[true, true, false], [false, true, false]]);
     }
+
+    #[test]
+    fn old_kernels_open_an_ordinary_path_but_no_link() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("a")).and_then(|()| std::fs::write(dir.path().join("a/file"), "x")).unwrap();
+        symlink("a", dir.path().join("link")).unwrap();
+        let root = File::open(dir.path()).unwrap();
+        let open = |path: &str| open_without_links(&root, path.as_ref(), OFlag::O_RDONLY, Mode::empty()).map(drop);
+        assert_eq!([open("./a/file"), open("link/file"), open("a/../a/file")], [Ok(()), Err(Errno::ENOTDIR), Err(Errno::EXDEV)]);
+    }
+
+    #[test]
+    fn a_named_pipe_does_not_block_its_reader() {
+        let dir = tempfile::tempdir().unwrap();
+        nix::unistd::mkfifo(&dir.path().join("pipe"), Mode::S_IRWXU).unwrap();
+        read(File::open(dir.path()).unwrap(), "pipe".as_ref(), Links::Beneath).unwrap();
+    }
 }

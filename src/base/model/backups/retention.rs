@@ -145,5 +145,19 @@ mod tests {
         restored.last_run.as_mut().unwrap().is_restore = true;
         assert_eq!(restored.retention_cut(HOURLY, day(6), day(7)), None);
         assert!(restored.retention_cut(HOURLY, day(0), day(7)).is_some());
+        assert!(restored.retention_cut(HOURLY, day(5), day(7)).is_some());
+    }
+
+    #[test]
+    fn the_question_names_the_lowered_rules_and_their_effect() {
+        let (current, wanted) = (Retention { daily: 7, weekly: 4, ..HOURLY }, Retention { daily: 2, weekly: 5, ..HOURLY });
+        let effect = |listed, shortened| {
+            let text = RetentionCut { current, wanted, listed, deleted: 3, shortened }.to_string();
+            text.strip_prefix("lowering keep_daily from 7 to 2 ").expect("only that rule is lowered").to_owned()
+        };
+        assert!(effect(0, 0).starts_with("may delete backups"));
+        assert_eq!(effect(5, 0), "would delete 3 of 5 backups now");
+        assert!(effect(5, 1).ends_with("up to 1 more sooner than before"));
+        assert!(effect(MAX_LISTED, 0).ends_with("possibly older ones"));
     }
 }

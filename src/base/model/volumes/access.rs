@@ -263,3 +263,7 @@ fn has_capability(volume: &Volume, request: &VolumeRequest) -> bool {
     volume.capabilities.is_empty()
         || volume.capabilities.iter().any(|capability| capability.attachment_mode == attachment_mode && allows(capability.access_mode))
 }
+
+#[cfg(test)]
+#[path = "access_tests.rs"]
+mod tests;

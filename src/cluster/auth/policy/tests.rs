@@ -160,3 +160,41 @@ proptest! {
         prop_assert_eq!(matches(&pattern, &text), matches_slowly(pattern.as_bytes(), text.as_bytes()));
     }
 }
+
+#[test]
+fn the_rules_of_a_project_cover_its_other_jobs_and_a_command_may_be_ended() {
+    let mut rights = rights(&[r#"namespace "a" {
+        job "shop" { capabilities = ["read-job", "alloc-exec"] }
+        job "shop-own" { capabilities = ["read-logs"] }
+        variables { path "nomad/jobs/shop/web" { capabilities = ["write"] } } }"#]);
+    assert_eq!(rights.policy_names().into_iter().collect::<Vec<_>>(), [&"p0".into()]);
+    rights.add_project_job(JobKey::new("a", "shop-report"), "shop".into());
+    rights.add_project_job(JobKey::new("a", "shop-own"), "shop".into());
+    rights.add_command_job(JobKey::new("a", "shop-command"), "shop".into());
+    let granted = |id| {
+        let path = &format!("nomad/jobs/{id}/web");
+        let on_job = [ReadJob, PurgeJob, RegisterJob].map(|capability| for_job(&rights, capability, "a", id));
+        let on_variable = [VariablesWrite, VariablesDestroy, VariablesRead];
+        (on_job, on_variable.map(|capability| rights.allows(capability, Resource::Variable { namespace: "a", path })))
+    };
+    assert_eq!(granted("shop-report"), ([true, false, false], [true, false, false]));
+    assert_eq!(granted("shop-command"), ([true, true, false], [true, true, false]));
+    assert_eq!(granted("shop-own"), ([false; 3], [false; 3]), "a rule names this job");
+    assert_eq!(granted("shop-other"), ([false; 3], [false; 3]));
+}
+
+#[test]
+fn the_allocations_of_a_node_need_rights_for_nodes_and_for_jobs() {
+    let (nodes, jobs) = (r#"node { policy = "read" }"#, r#"namespace "*" { policy = "read" }"#);
+    let lists = |texts: &[&str]| rights(texts).allows(ReadJob, Resource::Node(pannier_model::NodeId(1)));
+    assert_eq!([lists(&[nodes, jobs]), lists(&[nodes]), lists(&[jobs])], [true, false, false]);
+    assert!(rights(&[jobs]).allows(ReadJob, Resource::Cluster));
+    assert!(!rights(&[r#"namespace "a" { policy = "read" }"#]).allows(ReadJob, Resource::Cluster));
+}
+
+#[test]
+fn one_readable_variable_allows_a_list_in_its_namespace() {
+    let rights = rights(&[r#"namespace "a" { variables { path "x" { capabilities = ["read"] } } }"#]);
+    let lists = |resource| rights.allows(VariablesList, resource);
+    assert_eq!([Resource::Any, Resource::AnyIn("a"), Resource::AnyIn("b"), Resource::Cluster].map(lists), [true, true, false, false]);
+}
