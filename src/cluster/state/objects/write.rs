@@ -96,3 +96,16 @@ impl<T: Listed> Request for Write<T> {
         Command::from(self).into_operation(responder)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_model::Volume;
+
+    #[test]
+    fn a_row_is_new_only_if_its_write_requires_that_there_is_none() {
+        for (check_index, is_new) in [(Some(0), true), (Some(1), false), (None, false)] {
+            assert_eq!(Write::put(Volume::sample()).if_index(check_index).new_row().is_some(), is_new, "{check_index:?}");
+        }
+    }
+}

@@ -1,7 +1,9 @@
 //! Tests of `apply`: the effects of single commands, invariants under random sequences, and the bytes on disk.
 
+mod adoption;
 mod allocation_table;
 mod condition;
+mod deletion;
 mod deployments;
 mod golden;
 mod ingress;
