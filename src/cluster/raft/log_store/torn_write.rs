@@ -300,3 +300,6 @@ mod tests {
         assert!(matches!(log.entries_after(|bytes| bytes[at] ^= 0x55), Err(RaftError::DamagedLog { .. })));
     }
 }
+
+#[cfg(test)]
+mod format_tests;
