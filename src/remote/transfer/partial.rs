@@ -132,3 +132,81 @@ fn file_name(content: FileId, offer: Offer) -> String {
 fn record_path(path: &Path) -> PathBuf {
     path.with_extension("synced")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_strict_disk::StrictDisk;
+
+    const CONTENT: FileId = FileId([1; 32]);
+    const PLAIN: Offer = Offer { form: Form::Stored(Storage::Plain), bytes: 1 << 20 };
+
+    fn receive(directory: &Path, content: FileId, offer: Offer, bytes: usize) {
+        let mut partial = Partial::open(directory, content, offer, Instant::now()).unwrap();
+        partial.append(&vec![1; bytes], Instant::now()).unwrap();
+        partial.sync().unwrap();
+    }
+
+    #[test]
+    fn a_killed_transfer_continues_after_its_last_sync() {
+        const LARGE: u64 = 300_000;
+        // Each piece has its size, and the second at which it arrives.
+        for (pieces, expected) in [
+            (&[(LARGE, 0)][..], 0),
+            (&[(LARGE, 1)], LARGE),
+            (&[(100_000, 14)], 0),
+            (&[(10, 15)], 10),
+            (&[(LARGE, 1), (10, 15)], LARGE),
+            (&[(10, 15), (LARGE, 16)], LARGE + 10),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let start = Instant::now();
+            let mut partial = Partial::open(directory.path(), CONTENT, PLAIN, start).unwrap();
+            for &(bytes, second) in pieces {
+                partial.append(&vec![1; bytes as usize], start + Duration::from_secs(second)).unwrap();
+            }
+            assert_eq!(Partial::open(directory.path(), CONTENT, PLAIN, start).unwrap().length(), expected, "{pieces:?}");
+        }
+    }
+
+    #[test]
+    fn the_recorded_length_is_on_the_disk_before_its_record() {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(disk) = StrictDisk::watch(directory.path()) else { return };
+        receive(directory.path(), CONTENT, PLAIN, 100);
+        // The kernel may store the record at any time.
+        File::open(record_path(&directory.path().join(file_name(CONTENT, PLAIN)))).unwrap().sync_all().unwrap();
+        disk.cut_power();
+        assert_eq!(Partial::open(directory.path(), CONTENT, PLAIN, Instant::now()).unwrap().length(), 100);
+    }
+
+    #[test]
+    fn an_offer_that_does_not_fit_the_disk_is_refused_before_it_arrives() {
+        let directory = tempfile::tempdir().unwrap();
+        let huge = Offer { bytes: u64::MAX, ..PLAIN };
+        fs::write(directory.path().join(file_name(CONTENT, huge)), [1; 10]).unwrap();
+        fs::write(record_path(&directory.path().join(file_name(CONTENT, huge))), 10_u64.to_le_bytes()).unwrap();
+        assert!(Partial::open(directory.path(), CONTENT, huge, Instant::now()).is_err());
+    }
+
+    #[test]
+    fn the_files_of_other_content_stay() {
+        let directory = tempfile::tempdir().unwrap();
+        let other = FileId([2; 32]);
+        receive(directory.path(), CONTENT, PLAIN, 10);
+        receive(directory.path(), other, PLAIN, 10);
+        remove_all(directory.path(), CONTENT);
+        assert_eq!(expiry::files(directory.path()).map(|path| content_of(&path)).collect::<Vec<_>>(), [Some(other); 2]);
+        assert_eq!([CONTENT, other].map(|content| rest(directory.path(), content, PLAIN)), [PLAIN.bytes, PLAIN.bytes - 10]);
+    }
+
+    #[test]
+    fn a_begun_transfer_is_preferred_to_another_form_that_has_no_fewer_bytes_left() {
+        let directory = tempfile::tempdir().unwrap();
+        let begun = Offer { form: Form::Packed, bytes: 100 };
+        receive(directory.path(), CONTENT, begun, 60);
+        for (offer, expected) in [(Offer { bytes: 40, ..PLAIN }, Some(Form::Packed)), (Offer { bytes: 39, ..PLAIN }, None), (begun, None)] {
+            assert_eq!(nearer_whole(directory.path(), CONTENT, offer), expected, "{offer:?}");
+        }
+    }
+}

@@ -1,4 +1,5 @@
 mod deltas;
 mod link;
 mod power_cuts;
+mod preparing;
 mod resuming;

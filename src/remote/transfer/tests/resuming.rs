@@ -2,7 +2,7 @@ use std::fs;
 use std::io::Write as _;
 
 use super::link::{Link, Shelf, gzip, id_of, noise, plain, read};
-use crate::{TransferError, Wanted};
+use crate::{Storage, TransferError, Wanted};
 
 const MB: u64 = 1_000_000;
 
@@ -70,4 +70,15 @@ async fn content_in_the_inbox_is_not_given_to_an_asker_whom_the_sender_refuses()
     drop(link.receive(&wanted).await.unwrap());
     link.shelf = Shelf::new("another team", []);
     assert!(matches!(link.receive(&wanted).await, Err(TransferError::Missing)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn received_content_tells_its_size_and_its_compressed_file() {
+    let content = noise(4, 1000);
+    let (id, original) = gzip(&content);
+    let stored_size = original.content.size();
+    let link = Link::new([(id, original)]);
+    let received = link.receive(&Wanted::new(id)).await.unwrap();
+    assert_eq!((received.size(), received.transferred()), (1000, stored_size));
+    assert_eq!(received.file(), Some((partial_file(&link).as_path(), Storage::Gzip)));
 }
