@@ -114,3 +114,35 @@ async fn limit_disk_usage(shared: &Shared, runners: &Arc<Runners>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use nix::mount::{MsFlags, mount, umount};
+    use nix::sched::{CloneFlags, unshare};
+
+    use super::*;
+    use pannier_util::skipped::skipped;
+
+    #[test]
+    fn a_disk_is_too_full_only_above_one_of_its_limits() {
+        if let Err(error) = unshare(CloneFlags::CLONE_NEWNS) {
+            return skipped(format!("limits of a disk: needs a mount namespace ({error})"));
+        }
+        mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>).unwrap();
+        let disk = tempfile::tempdir().unwrap();
+        mount(Some("tmpfs"), disk.path(), Some("tmpfs"), MsFlags::empty(), Some("size=1m,nr_inodes=4")).unwrap();
+        // The disk then has 25 % of its bytes and 50 % of its inodes in use.
+        std::fs::write(disk.path().join("file"), vec![1; 256 << 10]).unwrap();
+        for (max_disk_usage, max_inode_usage, expected) in [
+            (None, None, false),
+            (Some(24.0), None, true),
+            (Some(25.0), None, false),
+            (None, Some(49.0), true),
+            (Some(90.0), Some(90.0), false),
+        ] {
+            let options = GarbageOptions { max_disk_usage, max_inode_usage, ..GarbageOptions::default() };
+            assert_eq!(options.is_too_full(disk.path()), expected, "{max_disk_usage:?} {max_inode_usage:?}");
+        }
+        umount(disk.path()).unwrap();
+    }
+}

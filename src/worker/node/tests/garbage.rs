@@ -240,3 +240,44 @@ async fn a_run_fails_if_its_result_cannot_be_synced() {
     assert!(update.task_states["task"].events.iter().any(|event| event.message.contains("Cannot write the logs and result files")));
     node.shutdown(false).await;
 }
+
+#[tokio::test]
+async fn a_full_disk_loses_one_allocation_at_a_time() {
+    let machine = Machine::new();
+    let interval = Duration::from_millis(1);
+    let options = GarbageOptions { max_disk_usage: Some(0.0), interval, parallel_removals: 1, ..GarbageOptions::default() };
+    let node = machine.boot_with(options).await;
+    let shared = node.all_logs().shared;
+    let runners = node.all_logs().runners;
+    let busy_disk = shared.removal_permits.acquire().await.unwrap();
+    let mut assigned = Vec::new();
+    for name in ["a", "b", "c"] {
+        run(&machine, &mut assigned, batch_job(name)).await;
+    }
+    until(|| runners.early_removals() > 0 && runners.all().len() == 1).await;
+    assert_eq!(runners.early_removals(), 1);
+
+    drop(busy_disk);
+    until(|| runners.ids().is_empty()).await;
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn a_cached_input_stays_for_an_hour_unless_the_disk_is_too_full() {
+    for (max_disk_usage, minutes, is_kept) in [(None, 55, true), (None, 65, false), (Some(0.0), 5, false)] {
+        let machine = Machine::new();
+        let node = machine.boot_with(GarbageOptions { max_disk_usage, ..GarbageOptions::default() }).await;
+        let shared = node.all_logs().shared;
+        let runners = node.all_logs().runners;
+        node.shutdown(false).await;
+        let id = pannier_util::file_id::FileId([1; 32]);
+        shared.inputs.adopt(id, |path| std::fs::write(path, "input")).await.unwrap();
+        let path = shared.inputs.path(id);
+
+        tokio::time::pause();
+        let collector = Box::pin(crate::allocations::garbage::run(shared, runners));
+        tokio::time::timeout(Duration::from_mins(minutes), collector).await.unwrap_err();
+        tokio::time::resume();
+        assert_eq!(path.exists(), is_kept, "{max_disk_usage:?} {minutes}");
+    }
+}

@@ -170,4 +170,110 @@ mod tests {
         disk.cut_power();
         assert_eq!(records.get(KEY).unwrap().replaced_by, 3);
     }
+
+    fn empty_records() -> (tempfile::TempDir, Records) {
+        let directory = tempfile::tempdir().unwrap();
+        let config = NodeConfig::new(directory.path().to_owned());
+        fs::create_dir_all(config.client_dir()).unwrap();
+        let records = Records::new(&config);
+        records.store.make_root().unwrap();
+        (directory, records)
+    }
+
+    fn volume(generation: u32) -> Volume {
+        let new = Volume::new(KEY.0, "default".into(), "db".into(), NodeId(1), Timestamp(1));
+        Volume { plugin: MKDIR_PLUGIN.into(), adopted_generation: generation, ..new }
+    }
+
+    fn record(volume: Volume, seen_at: u64) -> CopyRecord {
+        CopyRecord { volume: Arc::new(volume), seen_at, replaced_by: 0, copied_at: None }
+    }
+
+    fn busy(volume: Volume) -> Volume {
+        Volume { operation: Some(pannier_model::volume::VolumeOperation::Purge), is_held: true, ..volume }
+    }
+
+    #[test]
+    fn an_older_state_does_not_roll_a_record_back() {
+        let (_directory, records) = empty_records();
+        records.put(&volume(3), 20).unwrap();
+        records.mark_replaced(KEY, 5).unwrap();
+        records.put(&busy(volume(0)), 10).unwrap();
+        records.mark_replaced(KEY, 4).unwrap();
+        assert_eq!(records.get(KEY), Some(CopyRecord { replaced_by: 5, ..record(volume(3), 20) }));
+        assert_eq!(records.generation(KEY), Some(3));
+
+        records.put(&volume(6), 11).unwrap();
+        assert_eq!(records.get(KEY).unwrap().seen_at, 11, "a new generation has its own indexes");
+    }
+
+    #[test]
+    fn a_row_is_contradicted_if_its_copy_was_replaced_later() {
+        for (recorded, replaced_by, in_row, expected) in [(2, 0, 2, false), (2, 3, 2, true), (2, 3, 3, false), (4, 3, 2, false)] {
+            let (_directory, records) = empty_records();
+            assert!(!records.are_newer_than(&volume(in_row)));
+            records.write(KEY.1, CopyRecord { replaced_by, ..record(volume(recorded), 7) }).unwrap();
+            assert_eq!(records.are_newer_than(&volume(in_row)), expected, "{recorded} {replaced_by} {in_row}");
+        }
+    }
+
+    #[test]
+    fn a_deletion_is_contradicted_if_the_copy_was_used_after_it() {
+        let (_directory, records) = empty_records();
+        records.put(&volume(0), 7).unwrap();
+        let deleted = |modify_index| Volume { deleted_at: Some(Timestamp(2)), modify_index, ..volume(0) };
+        assert!(records.are_newer_than(&deleted(6)));
+        assert!(!records.are_newer_than(&deleted(7)));
+    }
+
+    #[test]
+    fn a_received_copy_does_not_take_the_record_of_a_complete_or_retired_one() {
+        let (_directory, records) = empty_records();
+        records.store.stage(KEY.0, KEY.1).unwrap();
+        records.store.commit_synced(KEY.0, KEY.1).unwrap();
+        records.put(&volume(0), 7).unwrap();
+        records.put_received(KEY.1, record(volume(0), 9)).unwrap();
+        records.store.retire(KEY.0, KEY.1, Timestamp(1)).unwrap();
+        records.put_received(KEY.1, record(volume(0), 9)).unwrap();
+        assert_eq!(records.get(KEY), Some(record(volume(0), 7)));
+    }
+
+    #[test]
+    fn the_record_of_a_received_copy_has_its_own_path_and_no_operation() {
+        let (_directory, records) = empty_records();
+        let original = Volume { conflict: Some("two copies".into()), ..busy(volume(0)) };
+        records.put_received(4, record(original, 9)).unwrap();
+        let path = records.store.image(KEY.0).directory.join("4");
+        let status = VolumeStatus::Ready { path: path.to_string_lossy().into(), size: 0 };
+        assert_eq!(records.get((KEY.0, 4)), Some(record(Volume { status, ..volume(0) }, 9)));
+    }
+
+    #[test]
+    fn a_built_in_copy_counts_as_replaced_if_its_record_is_older_than_the_last_report() {
+        for (plugin, generation, seen_at, replaced_by) in
+            [(MKDIR_PLUGIN, 2, 8, 3), (MKDIR_PLUGIN, 3, 1, 4), (MKDIR_PLUGIN, 2, 7, 0), (MKDIR_PLUGIN, 1, 9, 0), ("zfs", 2, 8, 0)]
+        {
+            let (_directory, records) = empty_records();
+            let of_plugin = |generation| Volume { plugin: plugin.into(), ..volume(generation) };
+            records.put(&of_plugin(2), 7).unwrap();
+            let record = Some(record(of_plugin(generation), seen_at));
+            records.mark_rolled_back(&[VolumeCopy { volume: KEY.0, number: KEY.1, path: "".into(), retired_at: None, record }]).unwrap();
+            assert_eq!(records.get(KEY).unwrap().replaced_by, replaced_by, "{plugin} {generation} {seen_at}");
+        }
+    }
+
+    #[test]
+    fn the_records_of_other_plugins_are_listed_until_they_are_removed() {
+        let (_directory, records) = empty_records();
+        let external = Volume { id: VolumeId(2), plugin: "zfs".into(), ..volume(0) };
+        let key = (external.id, external.copy);
+        records.put(&volume(0), 7).unwrap();
+        records.put(&external, 7).unwrap();
+        fs::copy(records.file(&external, key.1), records.external.join("stray")).unwrap();
+        assert_eq!(records.external(), [record(external, 7)]);
+
+        records.remove(key);
+        assert_eq!(records.external(), []);
+        assert!(records.get(KEY).is_some());
+    }
 }

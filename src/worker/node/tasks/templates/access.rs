@@ -57,3 +57,47 @@ impl Access {
         Reader { namespace: &self.namespace, job: &self.job, group: &self.group, task: &self.task }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::testing;
+    use pannier_model::ConfigValue;
+
+    fn access(task: &Task) -> Access {
+        let launched = Job { parent_id: Some("shop".into()), ..testing::service_job("shop/dispatch-1") };
+        Access::of(&launched, "web", task)
+    }
+
+    #[test]
+    fn a_task_asks_with_the_rights_of_its_node_only_for_its_own_variables() {
+        let access = access(&testing::task("app"));
+        let reader = Reader { namespace: "default", job: "shop", group: "web", task: "app" };
+        for (namespace, path, is_own) in [
+            ("default", "nomad/jobs", true),
+            ("default", "nomad/jobs/shop", true),
+            ("default", "nomad/jobs/shop/web", true),
+            ("default", "nomad/jobs/shop/web/app", true),
+            ("default", "nomad/jobs/shop/web/other", false),
+            ("default", "nomad/jobs/shopping", false),
+            ("default", "nomad", false),
+            ("other", "nomad/jobs/shop", false),
+        ] {
+            assert_eq!(access.owns(namespace, path), is_own, "{namespace} {path}");
+            let asked = if is_own { namespace.into() } else { reader.qualify(namespace) };
+            assert_eq!(access.variable(namespace, path), Subject::Variable { namespace: asked, path: path.into() });
+        }
+    }
+
+    #[test]
+    fn only_a_task_with_a_vault_block_reads_secrets() {
+        let secret = Subject::Secret { namespace: "default".into(), path: "db".into() };
+        let mut task = testing::task("app");
+        assert!(access(&task).rejection(&secret).unwrap().contains("`vault` block"));
+        assert_eq!(access(&task).rejection(&Subject::ServiceNames { namespace: None }), None);
+        task.other.insert("Vault".into(), ConfigValue::Map(BTreeMap::new()));
+        assert_eq!(access(&task).rejection(&secret), None);
+    }
+}
