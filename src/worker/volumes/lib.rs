@@ -18,6 +18,8 @@ pub mod plugin;
 mod received;
 mod relocation;
 mod store;
+#[cfg(test)]
+mod store_tests;
 pub mod system;
 #[cfg(test)]
 mod tests;
