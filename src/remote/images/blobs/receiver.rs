@@ -101,3 +101,61 @@ impl Receiver {
 fn unreadable(error: io::Error) -> Cause {
     Cause::Invalid(format!("one of its parts cannot be read: {error}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+
+    use super::*;
+    use pannier_strict_disk::StrictDisk;
+
+    const CONTENT: &[u8] = b"the files of a layer";
+
+    fn compressed() -> Vec<u8> {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(CONTENT).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    fn receiver(root: &Path) -> Receiver {
+        Receiver::new(&Blobs::new(root.to_owned(), 0)).unwrap()
+    }
+
+    #[test]
+    fn a_part_that_arrives_in_pieces_survives_a_power_cut_once_it_is_finished() {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(disk) = StrictDisk::watch(directory.path()) else { return };
+        let mut receiver = receiver(directory.path());
+        let part = compressed();
+        for piece in part.chunks(7) {
+            receiver.write(piece).unwrap();
+        }
+        assert_eq!(receiver.length(), part.len() as u64);
+        let path = receiver.path().to_owned();
+        let _finished = receiver.finish(Digest::of(CONTENT)).unwrap();
+        disk.cut_power();
+        assert_eq!(fs::read(path).unwrap(), part);
+    }
+
+    #[test]
+    fn a_wrong_part_is_refused_and_leaves_no_file() {
+        let part = compressed();
+        for (bytes, content) in [(&part[..], &b"other files"[..]), (&part[..part.len() - 1], CONTENT), (CONTENT, CONTENT)] {
+            let directory = tempfile::tempdir().unwrap();
+            let mut receiver = receiver(directory.path());
+            let path = receiver.path().to_owned();
+            let result = receiver.write(bytes).and_then(move |()| receiver.finish(Digest::of(content)));
+            assert!(matches!(result, Err(Cause::Invalid(_))));
+            assert!(!path.exists());
+        }
+    }
+
+    #[test]
+    fn content_is_refused_beyond_the_limit_of_its_unpacked_size() {
+        let mut measure = Measure { hasher: Hasher::default(), count: 0, limit: 5 };
+        measure.write_all(b"123").unwrap();
+        measure.write_all(b"45").unwrap();
+        assert!(measure.write_all(b"6").is_err());
+    }
+}

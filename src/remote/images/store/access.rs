@@ -101,3 +101,73 @@ impl Access {
         atomic_file::write(&self.path, &serde_json::to_vec_pretty(&self.stored)?, Mode::Default, Durability::Synced)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_strict_disk::StrictDisk;
+
+    fn image() -> Digest {
+        Digest::of(b"image")
+    }
+
+    fn open(root: &Path) -> Access {
+        Access::open(root, &BTreeSet::from([image()])).unwrap()
+    }
+
+    /// Those of three namespaces that may use the image after a restart.
+    fn allowed(root: &Path) -> Vec<&'static str> {
+        let access = open(root);
+        ["a", "b", "c"].into_iter().filter(|namespace| access.allows(image(), namespace)).collect()
+    }
+
+    #[test]
+    fn a_private_image_is_only_for_the_namespaces_that_got_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let mut access = open(root);
+        access.add(image(), Grant::Namespace("a")).unwrap();
+        assert_eq!(allowed(root), ["a"]);
+        access.extend(image(), Grant::Namespace("b")).unwrap();
+        assert_eq!(allowed(root), ["a", "b"]);
+        assert_eq!(["b", "c"].map(|namespace| access.knows(namespace)), [true, false]);
+        access.extend(image(), Grant::Everyone).unwrap();
+        access.extend(image(), Grant::Namespace("a")).unwrap();
+        assert_eq!(allowed(root), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn a_private_image_stays_private_after_a_power_cut() {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(disk) = StrictDisk::watch(directory.path()) else { return };
+        open(directory.path()).add(image(), Grant::Namespace("a")).unwrap();
+        disk.cut_power();
+        assert_eq!(allowed(directory.path()), ["a"]);
+    }
+
+    #[test]
+    fn a_damaged_or_unreadable_file_opens_no_image() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.json");
+        fs::write(&path, "{").unwrap();
+        assert!(allowed(directory.path()).is_empty());
+
+        fs::remove_file(&path).unwrap();
+        fs::create_dir(&path).unwrap();
+        assert!(Access::open(directory.path(), &BTreeSet::new()).is_err());
+    }
+
+    #[test]
+    fn a_new_namespace_does_not_inherit_the_rights_of_an_earlier_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let mut access = open(root);
+        access.add(image(), Grant::Namespace("a")).unwrap();
+        access.extend(image(), Grant::Namespace("b")).unwrap();
+        for (create_index, expected) in [(5, &["a", "b"][..]), (5, &["a", "b"]), (4, &["a", "b"]), (6, &["b"])] {
+            open(root).note_namespace("a", create_index).unwrap();
+            assert_eq!(allowed(root), expected, "{create_index}");
+        }
+        assert!(open(root).knows("a"));
+    }
+}

@@ -194,3 +194,7 @@ fn remove_layers(shared: &Shared) -> io::Result<usize> {
 pub(crate) fn now() -> SystemTime {
     UNIX_EPOCH + Timestamp::now().since(Timestamp::default())
 }
+
+#[cfg(test)]
+#[path = "garbage_tests.rs"]
+mod tests;
