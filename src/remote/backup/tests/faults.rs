@@ -196,3 +196,44 @@ fn repair_keeps_the_intact_blobs_of_a_damaged_pack() {
     fixture.assert_restores_source(&snapshot);
     fixture.assert_valid();
 }
+
+/// Confirms the writing of packs, but does not store them.
+struct LosingPacks(Arc<dyn Store>);
+
+impl Store for LosingPacks {
+    fn files(&self, directory: &str) -> Result<Vec<(String, u64)>> {
+        self.0.files(directory)
+    }
+
+    fn directories(&self, parent: &str) -> Result<Vec<String>> {
+        self.0.directories(parent)
+    }
+
+    fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+        self.0.read(path, range)
+    }
+
+    fn write(&self, path: &str, content: Bytes) -> Result<()> {
+        if path.starts_with(Kind::Pack.directory()) { Ok(()) } else { self.0.write(path, content) }
+    }
+
+    fn remove(&self, path: &str) -> Result<()> {
+        self.0.remove(path)
+    }
+}
+
+#[test]
+fn prune_keeps_the_old_packs_if_the_target_has_lost_the_new_ones() {
+    let fixture = Fixture::new();
+    fixture.write("stays", noise(1, 8000));
+    fixture.write("changes", noise(2, 8000));
+    fixture.back_up();
+    fixture.write("changes", "second");
+    fixture.back_up();
+    let packs = || BTreeMap::from_iter(fixture.repository.store.list(Kind::Pack).unwrap());
+    let before = packs();
+    let mut repository = Repository::open(&fixture.target, PASSWORD).unwrap();
+    repository.store = Arc::new(LosingPacks(repository.store.clone()));
+    assert!(repository.prune(TAG, &LAST, &Progress::default()).unwrap_err().is_damage());
+    assert_eq!(packs(), before);
+}

@@ -4,6 +4,7 @@ mod faults;
 mod format;
 mod locks;
 mod passes;
+mod pruning;
 mod s3;
 
 use std::collections::BTreeMap;
