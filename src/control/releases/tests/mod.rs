@@ -1,5 +1,7 @@
 //! Tests of plans and steps, and the services and files that they use.
 
+mod additions;
+mod binds;
 mod ended;
 mod history;
 mod plans;

@@ -281,3 +281,15 @@ fn release_of_one_service_changes_the_backup_of_its_volume_for_all() {
     assert_eq!(requests.map(|request| request.backup.clone()).collect::<Vec<_>>(), vec![backup("/new"); 3]);
     assert!(plan.changes.values().all(|change| *change == ServiceChange::Updated), "{:?}", plan.changes);
 }
+
+#[test]
+fn ports_may_be_swapped_with_a_service_that_spreads_or_has_no_containers() {
+    let world = World::running(published(&[("a:1", 1, None), ("b:1", 2, None)]));
+    for (any_node, count) in [(true, 1), (false, 0)] {
+        let mut swapped = published(&[("a:1", 2, None), ("b:1", 1, None)]);
+        let group = &mut swapped.jobs[0].job.groups[0];
+        group.any_node = any_node;
+        group.count = count;
+        assert_eq!(world.plan(up(swapped)).refusals, [], "{any_node} {count}");
+    }
+}
