@@ -142,3 +142,74 @@ fn a_task_that_runs_without_apparmor_can_be_deployed_again() {
     assert_eq!(of_job(&unconfined, Some(&unconfined)), []);
     assert_eq!(of_job(&unconfined, Some(&job("no-new-privileges"))).len(), 1);
 }
+
+fn container_job(config: &str) -> Job {
+    let text = format!("job \"j\" {{\ngroup \"g\" {{\ntask \"t\" {{\ndriver = \"docker\"\nconfig {{\n{config}\n}}\n}}\n}}\n}}");
+    parse_hcl(&text, "job.hcl", &VariableSources::default()).unwrap().job
+}
+
+#[test]
+fn only_a_route_for_the_same_literal_address_can_be_deployed_again() {
+    let job = |address: &str, is_routed: bool| container_job(&format!("network = [{{ address = {address:?}, node_route = {is_routed} }}]"));
+    for (former, was_routed, address, is_needed) in [
+        ("192.0.2.1", true, "192.0.2.1", false),
+        ("192.0.2.1", true, "192.0.2.2", true),
+        ("192.0.2.1", false, "192.0.2.1", true),
+        ("${meta.a}", true, "${meta.a}", true),
+    ] {
+        let found = of_job(&job(address, true), Some(&job(former, was_routed)));
+        assert_eq!(!found.is_empty(), is_needed, "{former} {was_routed} {address}");
+    }
+}
+
+#[test]
+fn any_unconfined_or_computed_security_option_is_a_privilege() {
+    for option in ["systempaths=unconfined", "label=type:unconfined_t", "${meta.a}"] {
+        assert_eq!(uses("", "docker", &format!("security_opt = [{option:?}]"), ""), "Privileged config.security_opt", "{option}");
+    }
+}
+
+#[test]
+fn harmless_networks_and_sources_of_a_container_need_nothing() {
+    for config in [
+        r#"network_mode = "bridge""#,
+        r#"volumes = ["data:/a"]"#,
+        "volumes = [\"local/data:/a\"]\nvolume_driver = \"local\"",
+        r#"mounts = [{ type = "bind", source = "local/a", target = "/a" }]"#,
+        r#"mounts = [{ type = "tmpfs", source = "tmpfs", target = "/a" }]"#,
+    ] {
+        assert_eq!(uses("", "docker", config, ""), "", "{config}");
+    }
+    assert_eq!(uses("", "mock_driver", "", ""), "");
+}
+
+#[test]
+fn a_computed_key_counts_as_the_key_that_needs_the_most_rights() {
+    let computed = || ConfigValue::Map([("${meta.a}".to_owned(), ConfigValue::Bool(true))].into());
+    let with = |key: &str, value: ConfigValue| ConfigValue::Map([(key.to_owned(), ConfigValue::List(vec![value]))].into());
+    for (config, expected) in [
+        (computed(), Privilege::Privileged),
+        (with("mount", computed()), Privilege::HostPaths),
+        (with("mount", with("volume_options", computed())), Privilege::HostPaths),
+    ] {
+        let mut job = container_job("");
+        job.groups[0].tasks[0].config = config;
+        assert!(of_command(&job.groups[0].tasks[0]).contains(&expected), "{expected:?}");
+    }
+}
+
+#[test]
+fn a_machine_may_read_from_its_volume_unless_the_path_is_computed() {
+    let group = format!("{BRIDGE}\nvolume \"v\" {{\ntype = \"host\"\nsource = \"disks\"\n}}");
+    let mount = "volume_mount {\nvolume = \"v\"\ndestination = \"/disks\"\n}";
+    for (path, is_needed) in [("/disks/a.img", false), ("/disks/${meta.a}", true), ("/srv/a.img", true)] {
+        let found = uses(&group, "qemu", &format!("image_path = {path:?}"), mount);
+        assert_eq!(found.contains("HostPaths"), is_needed, "{path}");
+    }
+}
+
+#[test]
+fn a_path_may_go_up_as_far_as_it_has_gone_down() {
+    assert_eq!(uses("", "docker", r#"volumes = ["local/../../alloc/a:/a"]"#, ""), "");
+    assert_eq!(uses("", "docker", r#"volumes = ["local/../../../a:/a"]"#, ""), "HostPaths config.volumes");
+}
