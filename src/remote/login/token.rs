@@ -190,4 +190,28 @@ mod tests {
         assert!(!is_accepted(json!({"aud": "x", "nonce": "n"})) && !is_accepted(json!({"aud": ["x", "me"], "azp": "x", "nonce": "n"})));
         assert!(!is_accepted(json!({"aud": "me", "nonce": "m"})) && !is_accepted(json!({"aud": "me"})));
     }
+
+    #[test]
+    fn a_token_needs_one_of_the_bound_audiences() {
+        let config = AuthConfig { audiences: vec!["a".to_owned(), "b".to_owned()], ..AuthConfig::new(KeySource::Pem(Vec::new())) };
+        let check = |audience: Value| check_claims(&object(json!({"aud": audience, "exp": 1})), &config, None, Timestamp(0));
+        for audience in [json!("b"), json!(["a"]), json!(["x", "b"])] {
+            assert_eq!(check(audience), Ok(()));
+        }
+        for audience in [json!("x"), json!(["x"]), json!([]), Value::Null] {
+            assert!(matches!(check(audience), Err(TokenError::Audience(_))));
+        }
+    }
+
+    #[test]
+    fn a_token_is_refused_if_it_is_too_large_or_its_algorithm_is_not_listed() {
+        let token = |padding: usize| {
+            let claims = json!({"padding": "x".repeat(padding)});
+            format!("{}.{}.{}", encode(r#"{"alg": "RS256"}"#), encode(claims.to_string()), encode("signature"))
+        };
+        let parse = |padding, name| UnverifiedToken::parse(&token(padding), &[SignatureAlgorithm::named(name).unwrap()]).map(drop);
+        assert_eq!(parse(40_000, "RS256"), Ok(()));
+        assert_eq!(parse(50_000, "RS256"), Err(TokenError::Malformed));
+        assert!(matches!(parse(0, "ES256"), Err(TokenError::Algorithm(_))));
+    }
 }
