@@ -63,4 +63,13 @@ mod tests {
             assert_eq!(clock.read(start + hour * shown, instant + hour * passed), start + hour * expected, "after {passed} hours");
         }
     }
+
+    #[test]
+    fn a_new_clock_tells_the_time_but_is_established_only_after_a_day() {
+        let clock = DeletionClock::start();
+        assert!(!Timestamp::now().is_ahead_of(clock.now()));
+        assert!(!clock.is_established());
+        let started = clock.started.checked_sub(GRACE).unwrap();
+        assert!(DeletionClock { started, ..clock }.is_established());
+    }
 }

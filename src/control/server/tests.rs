@@ -12,6 +12,7 @@ mod submission_cost;
 mod ties;
 pub(crate) mod visited_rows;
 mod volume_placement;
+mod volume_purge;
 mod workflows;
 
 use std::time::Duration;

@@ -119,4 +119,15 @@ mod tests {
         state.must(role("other").into());
         assert!(!writes(&state));
     }
+
+    #[test]
+    fn a_caller_without_a_token_has_exactly_the_rights_of_the_anonymous_policy() {
+        let mut state = State::default();
+        assert_eq!(of_anonymous(&state), None);
+        let rules = "node { policy = \"read\" }".into();
+        state.must(Write::put(AclPolicy { name: ANONYMOUS_POLICY.into(), rules, ..AclPolicy::default() }).into());
+        let caller = of_anonymous(&state).unwrap();
+        assert!(authorize(&caller, Capability::NodeRead, Resource::Cluster));
+        assert!(!authorize(&caller, Capability::NodeWrite, Resource::Cluster));
+    }
 }

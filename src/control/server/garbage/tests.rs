@@ -1,5 +1,7 @@
 //! Which rows are collected at which age.
 
+mod needed;
+
 use super::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::copies;
 use super::purger::Kept;
 use pannier_model::site::Site;
 use pannier_model::standby::{RECEIVED, Readiness, Standby, StandbyNode, StandbyPolicy};
-use pannier_model::volume::{RECOVERABLE_FOR, VolumeOperation, VolumeStatus};
+use pannier_model::volume::{RECOVERABLE_FOR, VolumeCreator, VolumeOperation, VolumeStatus};
 use pannier_model::volume_backup::{BackupSubject, Backups, SavedBackup};
 use pannier_model::volume_copy::{CopyRecord, NodeCopies, VolumeCopy};
 use pannier_model::{NodeId, NodeStatus, Volume, VolumeId, fixtures};
@@ -198,5 +198,27 @@ async fn the_retired_copy_of_a_former_standby_stays_while_its_volume_cannot_be_u
         state.must(Write::put(list).into());
         pass_a_day(&mut state).await;
         assert_eq!(copies::work(&state, STANDBY.node).unwrap().to_remove.len(), usize::from(is_removed));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_volume_of_a_site_stays_while_its_box_waits_or_works_for_another_site() {
+    for (site, is_waiting, is_replaceable, stays) in [
+        (Some("north"), true, false, true),
+        (None, true, false, false),
+        (Some("north"), false, true, false),
+        (Some("south"), false, true, true),
+        (Some("south"), false, false, false),
+    ] {
+        let creator = Some(VolumeCreator { job: "till".into(), group: "db".into(), is_per_node: true });
+        let mut state = state_with(Volume { deleted_at: Some(NOW), site: site.map(Into::into), creator, is_replaceable, ..volume(1, 0) });
+        let mut node = fixtures::node(1);
+        node.meta.insert("site".into(), "north".into());
+        state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: NOW });
+        let mut north = Site::new("north".into(), NOW);
+        north.waiting.extend(is_waiting.then_some(NodeId(1)));
+        state.must(Write::put(north).into());
+        pass_a_day(&mut state).await;
+        assert_eq!(state.volume(DB).unwrap().operation.is_none(), stays, "{site:?} {is_waiting} {is_replaceable}");
     }
 }
