@@ -129,3 +129,19 @@ fn a_mark_for_deletion_is_removed_and_its_pack_stays_if_it_is_needed() {
     assert!(!fixture.files(Kind::Index).contains_key(&marks));
     fixture.assert_restores_source(&snapshot);
 }
+
+#[test]
+fn a_large_index_is_split_into_several_files() {
+    let fixture = Fixture::new();
+    fixture.write("file", "content");
+    fixture.back_up();
+    let reader = Reader::new(&fixture.repository, &fixture.repository.backend(&Progress::default())).unwrap();
+    let (index, _) = fixture.files(Kind::Index).pop_first().unwrap();
+    let small = reader.index_file(index).unwrap().packs.remove(0);
+    let mut large = small.clone();
+    large.blobs = vec![small.blobs[0]; 20_000];
+    fixture.repository.store.remove(&Kind::Index.path(&index)).unwrap();
+
+    fixture.repository.write_index(vec![small, large]).unwrap();
+    assert_eq!(fixture.files(Kind::Index).len(), 2);
+}
