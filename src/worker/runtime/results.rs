@@ -174,4 +174,41 @@ mod tests {
         }
         assert!(dir.path().join("alloc/data/empty").is_dir());
     }
+
+    #[test]
+    fn a_missing_allocation_has_an_empty_result_and_an_unreadable_one_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("allocation");
+        Written::list(&path).unwrap().sync(&path).unwrap();
+        // A link to itself cannot be opened.
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert!(Written::list(&path).is_err());
+    }
+
+    #[test]
+    fn a_result_of_only_logs_or_only_directories_survives_a_power_cut() {
+        let dir = allocation(&[]);
+        let Some(disk) = StrictDisk::watch(dir.path()) else { return };
+        let log = dir.path().join("alloc/logs/t.stdout.0");
+        fs::write(&log, "42\n").unwrap();
+        Written::list(dir.path()).unwrap().sync(dir.path()).unwrap();
+        disk.cut_power();
+        assert_eq!(fs::read_to_string(&log).unwrap(), "42\n");
+
+        let empty = dir.path().join("alloc/data/empty");
+        fs::remove_file(&log).unwrap();
+        fs::create_dir(&empty).unwrap();
+        Written::list(dir.path()).unwrap().sync(dir.path()).unwrap();
+        disk.cut_power();
+        assert!(empty.is_dir());
+    }
+
+    #[test]
+    fn hidden_logs_are_no_result_and_a_removed_file_does_not_fail_the_sync() {
+        let dir = allocation(&[("alloc/logs/.t.stdout.0", "times"), ("alloc/data/gone", "x")]);
+        let written = Written::list(dir.path()).unwrap();
+        assert_eq!(written.files, [(PathBuf::from("alloc/data/gone"), 1)]);
+        fs::remove_file(dir.path().join("alloc/data/gone")).unwrap();
+        written.sync(dir.path()).unwrap();
+    }
 }

@@ -100,8 +100,12 @@ fn is_of_task(group: &Path, own: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
+    use std::sync::Arc;
 
     use super::*;
+    use crate::callers::Callers;
+    use pannier_api::Caller;
+    use pannier_network::TcpSocket;
 
     #[test]
     fn a_group_is_placed_by_its_id() {
@@ -131,5 +135,26 @@ mod tests {
         assert!(!agent_in("4:memory:/\n0::/\n").has_task("4:memory:/user.slice\n0::/\n"));
         assert!(!agent_in(task).has_task(task));
         assert!(agent_in(task).has_task("4:memory:/pannier/0a1b2c3d/allocs/a1.ci/pannier/00000001/allocs/a2.web\n"));
+    }
+
+    #[test]
+    fn only_a_socket_outside_the_groups_of_tasks_has_the_rights_of_its_user() {
+        let mount = tempfile::tempdir().unwrap();
+        let v2 = Some(Hierarchy { mount: mount.path().to_owned(), own: "pannier.service".into() });
+        let cgroups = Arc::new(Cgroups { v2, own: String::new(), cache: Mutex::default() });
+        for (group, tasks_have_cgroups, user, expected) in [
+            ("user.slice", true, 0, Caller::Operator),
+            ("user.slice", true, 1000, Caller::User(1000)),
+            ("user.slice", false, 0, Caller::Task),
+            ("pannier.service", true, 0, Caller::Task),
+            ("pannier/0a1b2c3d/allocs/a1.web", true, 0, Caller::Task),
+        ] {
+            let path = mount.path().join(group);
+            fs::create_dir_all(&path).unwrap();
+            let callers = Callers { cgroups: Arc::clone(&cgroups), ..Callers::new(tasks_have_cgroups) };
+            // No process has a socket with this inode.
+            let socket = TcpSocket { user, inode: 0, cgroup: Some(path.metadata().unwrap().ino()) };
+            assert_eq!(callers.owner(socket, || false), expected, "{group} {tasks_have_cgroups} {user}");
+        }
     }
 }

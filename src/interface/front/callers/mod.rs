@@ -118,4 +118,17 @@ mod tests {
             assert!(matches!(Callers::new(true).search(unconnected, unconnected, None, is_unsupported).await, Caller::Task));
         }
     }
+
+    #[test]
+    fn only_loopback_addresses_of_either_family_count_as_local() {
+        for (address, expected) in [
+            ("127.0.0.1:1", true),
+            ("[::1]:1", true),
+            ("[::ffff:127.0.0.1]:1", true),
+            ("192.0.2.1:1", false),
+            ("[::ffff:192.0.2.1]:1", false),
+        ] {
+            assert_eq!(is_loopback(address.parse().unwrap()), expected, "{address}");
+        }
+    }
 }
