@@ -129,6 +129,7 @@ mod tests {
         let protection = Protection::new([tree.join("a/b").canonicalize().unwrap()]);
         assert_eq!(remove_tree(outside.join("alias/a")).unwrap_err().kind(), io::ErrorKind::ResourceBusy);
         assert!(files.iter().all(|file| file.exists()));
+        assert_eq!(protected_in(&outside.join("alias")), None, "the removal of a link leaves its target");
         drop(protection);
         remove_tree(&tree).unwrap();
         assert!(outside.join("file").exists());

@@ -1,5 +1,6 @@
 use super::*;
 use crate::node::HostVolume;
+use crate::standby::StandbyPolicy;
 use crate::volume::{VolumeCapability, VolumeStatus};
 use crate::{ClaimId, fixtures};
 
@@ -210,9 +211,10 @@ fn a_new_volume_has_the_settings_of_its_block() {
     let mut case = Case::new(Vec::new());
     let parameters = [("mode".into(), "0700".into())].into();
     case.request = VolumeRequest { create: true, capacity: 3 * MIB, plugin: Some("zfs".into()), parameters, ..case.request };
+    case.request.standby = Some(StandbyPolicy::default());
     let made = case.wanted().volume_after(&Grant::New, VolumeId(1), NodeId(1), Timestamp(10)).unwrap();
     assert_eq!((&*made.plugin, made.capacity_min, made.capacity_max), ("zfs", 3 * MIB, 3 * MIB));
-    assert!(made.parameters == case.request.parameters && made.has_unique_name());
+    assert!(made.parameters == case.request.parameters && made.has_unique_name() && made.standby.is_some());
 
     let mut added = AddedCapacity::default();
     added.add(&case.wanted(), &Grant::New);

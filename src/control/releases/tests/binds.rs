@@ -121,6 +121,7 @@ fn a_rollback_is_blocked_once_a_container_has_started_on_the_moved_data() {
     let blocked = blocked_rollback(&world.deployed, world.latest()).unwrap();
     assert_eq!(blocked.target, Some(1));
     assert_eq!(blocked.moves.iter().map(|moved| moved.node_path).collect::<Vec<_>>(), ["/srv/data"]);
+    assert!(crate::data_moves::have_outdated_data(&world.deployed, &world.latest().base.jobs));
 
     world.container("web").started_at = None;
     assert!(blocked_rollback(&world.deployed, world.latest()).is_none());
