@@ -1,12 +1,16 @@
 //! Finds the sections of the manual that answer a few words. The ranking is Okapi BM25, in which a heading counts more than the text.
 
-use crate::{PAGES, Page};
+use crate::{COMMANDS, PAGES, Page};
 
 const MAX_RESULTS: usize = 10;
 /// A section is left out if its score is below this share of the best one.
 const MIN_SHARE_OF_BEST: f64 = 0.5;
 /// A word in the heading counts like a word that the text repeats very often.
 const HEADING_WEIGHT: f64 = 1.0;
+/// A longer word may be another form of the term, or another word: "logging" or "login" for "log".
+const PREFIX_WEIGHT: f64 = 0.3;
+/// A reference has many short sections, but a guide has the example.
+const REFERENCE_WEIGHT: f64 = 0.7;
 /// How quickly repetitions of a word stop to count. BM25 calls this k1, and the value is the usual one.
 const SATURATION: f64 = 1.2;
 /// How much a long section is penalised. BM25 calls this b, and the value is the usual one.
@@ -62,7 +66,11 @@ impl Counts {
         for word in words(&text.to_lowercase()) {
             counts.words += 1.0;
             for (count, term) in counts.of_terms.iter_mut().zip(terms) {
-                *count += f64::from(word.starts_with(term));
+                if singular(word) == *term {
+                    *count += 1.0;
+                } else if word.starts_with(term) {
+                    *count += PREFIX_WEIGHT;
+                }
             }
         }
         counts
@@ -79,6 +87,9 @@ fn rank(sections: Vec<Section>, query: &str) -> Vec<Section> {
     let headings: Vec<Counts> = sections.iter().map(|section| Counts::of(&section.heading, &terms)).collect();
     let texts: Vec<Counts> = sections.iter().map(|section| Counts::of(&section.text, &terms)).collect();
     let mut ranked: Vec<(f64, Section)> = scores(&headings, &texts, terms.len()).into_iter().zip(sections).collect();
+    for (score, _) in ranked.iter_mut().filter(|(_, section)| section.page.topic == COMMANDS.topic) {
+        *score *= REFERENCE_WEIGHT;
+    }
     ranked.sort_by(|first, second| second.0.total_cmp(&first.0));
     let best = ranked.first().map_or(0.0, |(score, _)| *score);
     ranked.retain(|(score, _)| *score > best * MIN_SHARE_OF_BEST);
@@ -99,6 +110,11 @@ fn scores(headings: &[Counts], texts: &[Counts], terms: usize) -> Vec<f64> {
             let in_heading = (heading.of_terms[term].min(1.0) / heading.words.max(1.0)).sqrt();
             *score += rarity * (in_text + HEADING_WEIGHT * in_heading);
         }
+    }
+    // One rare word must not outweigh all the others, so a score counts with the share of the terms that the section has.
+    for (score, (heading, text)) in scores.iter_mut().zip(headings.iter().zip(texts)) {
+        let present = (0..terms).filter(|term| heading.of_terms[*term] + text.of_terms[*term] > 0.0).count();
+        *score *= present as f64 / terms.max(1) as f64;
     }
     scores
 }
@@ -144,6 +160,7 @@ mod tests {
             ("restore a volume", "backup"),
             ("drain a node", "cluster"),
             ("single sign-on", "access"),
+            ("how do I see logs", "logs"),
             ("quotas", "namespaces"),
             ("vault", "variables"),
             ("glossary", "concepts"),
