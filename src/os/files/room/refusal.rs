@@ -120,7 +120,7 @@ mod tests {
         let refused = |bytes, inodes| Refusal::new(&Need { path: Path::new("/missing"), bytes, inodes }, disk).to_string();
         assert_eq!(
             refused(3 * GIB, 1),
-            "the disk at / has no room for 3.0 GiB: it has 2.0 GiB free and keeps 1.0 GiB for tasks, so free at least 2.0 GiB more"
+            "the disk at / has no space for 3.0 GiB: it has 2.0 GiB free and keeps 1.0 GiB for tasks, so free at least 2.0 GiB more"
         );
         assert_eq!(refused(1, 80), "the disk at / has no space for more files: it has only 150 free inodes, so delete 30 files there");
     }
