@@ -17,9 +17,10 @@ use crate::promises::consensus::Consensus;
 use crate::promises::unattended::Outages;
 use crate::promises::{Breach, Violation, bad_settings, kept, planned, recovers, told, upgrades, whole};
 use crate::rng::Rng;
-use crate::scenario::{Act, Feature, Scenario, Step, Target};
+use crate::scenario::{Act, Fault, Feature, Scenario, Step, Target};
 use crate::users::Users;
 use crate::world::{Context, Episode, World, machine_of};
+use pannier_model::standby::BOOT_TIME;
 use pannier_raft::{Disk, DiskFault, SnapshotThresholds};
 use pannier_tls::seal::SealKey;
 
@@ -46,6 +47,16 @@ const COLLECTION: Duration = Duration::from_secs(15);
 
 /// Only the days of a fleet last this long.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(4 * 3600);
+
+/// If a standby and the leader start after the death of a machine, that looks like a power failure of the whole site. The standby then
+/// gives that machine the time to boot, because it has newer data.
+fn recovery_limit(world: &World) -> Duration {
+    let Some(death) = world.death() else { return RECOVERY };
+    let has_standby = (0..world.apps.len()).any(|app| world.app(app).has(Feature::Standby));
+    let is_boot = |episode: &Episode| matches!(episode.act, Act::Fault(Fault::Reboot | Fault::PowerCut | Fault::Blackout));
+    let has_booted = world.episodes.iter().any(|episode| is_boot(episode) && episode.until > death.from);
+    if has_standby && has_booted { RECOVERY + BOOT_TIME } else { RECOVERY }
+}
 
 pub struct Cluster {
     pub now: Duration,
@@ -163,7 +174,7 @@ impl Cluster {
                 continue;
             }
             unwell_at = self.now;
-            if self.now > disturbed_until + RECOVERY {
+            if self.now > disturbed_until + recovery_limit(&world) {
                 for problem in problems {
                     world.report(problem);
                 }

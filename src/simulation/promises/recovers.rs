@@ -282,8 +282,8 @@ pub fn check_spread(world: &mut World) {
     let has_room = world.apps.iter().all(|record| record.app.kind != Kind::LowPriority);
     for number in 0..world.apps.len() {
         let app = world.app(number);
-        let is_free =
-            has_room && app.has(Feature::Spread) && !app.is_staged() && !app.has(Feature::Volume) && !app.has(Feature::SharedVolume);
+        let stays_with_data = [Feature::Volume, Feature::SharedVolume, Feature::StickyDisk].into_iter().any(|feature| app.has(feature));
+        let is_free = has_room && app.has(Feature::Spread) && !app.is_staged() && !stays_with_data;
         let is_new = |task: &Task| world.releases[task.release].requested_at > calm_from && world.behaviour(task) == Behaviour::Good;
         let datacenters: BTreeSet<bool> = world.working(number).map(|task| task.machine == world.last_machine()).collect();
         let is_deployed = || {
