@@ -20,6 +20,7 @@ use crate::rng::Rng;
 use crate::scenario::{Act, Fault, Feature, Scenario, Step, Target};
 use crate::users::Users;
 use crate::world::{Context, Episode, World, machine_of};
+use pannier_model::DeploymentStatus;
 use pannier_model::standby::BOOT_TIME;
 use pannier_raft::{Disk, DiskFault, SnapshotThresholds};
 use pannier_tls::seal::SealKey;
@@ -48,14 +49,21 @@ const COLLECTION: Duration = Duration::from_secs(15);
 /// Only the days of a fleet last this long.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(4 * 3600);
 
-/// If a standby and the leader start after the death of a machine, that looks like a power failure of the whole site. The standby then
-/// gives that machine the time to boot, because it has newer data.
-fn recovery_limit(world: &World) -> Duration {
-    let Some(death) = world.death() else { return RECOVERY };
-    let has_standby = (0..world.apps.len()).any(|app| world.app(app).has(Feature::Standby));
+/// A release in stages repeats a failed download after this time.
+const DOWNLOAD_RETRY: Duration = Duration::from_secs(3600);
+
+/// What the timers of the product may add to [`RECOVERY`] after the faults so far.
+fn documented_waits(world: &World) -> Duration {
+    let has_app = |feature| (0..world.apps.len()).any(|app| world.app(app).has(feature));
+    // If a standby and the leader start after the death of a machine, that looks like a power failure of the whole site. The standby then
+    // gives that machine the time to boot, because it has newer data.
     let is_boot = |episode: &Episode| matches!(episode.act, Act::Fault(Fault::Reboot | Fault::PowerCut | Fault::Blackout));
-    let has_booted = world.episodes.iter().any(|episode| is_boot(episode) && episode.until > death.from);
-    if has_standby && has_booted { RECOVERY + BOOT_TIME } else { RECOVERY }
+    let boots_after = |death: &Episode| world.episodes.iter().any(|episode| is_boot(episode) && episode.until > death.from);
+    let awaits_boot = has_app(Feature::Standby) && world.death().is_some_and(boots_after);
+    let has_failed = |app| world.deployment(app).is_some_and(|deployment| deployment.status == DeploymentStatus::Failed);
+    let awaits_download = world.episodes.iter().any(|episode| episode.act == Act::Fault(Fault::MissingImage))
+        && (0..world.apps.len()).any(|app| world.app(app).is_staged() && has_failed(app));
+    BOOT_TIME * u32::from(awaits_boot) + DOWNLOAD_RETRY * u32::from(awaits_download)
 }
 
 pub struct Cluster {
@@ -174,7 +182,7 @@ impl Cluster {
                 continue;
             }
             unwell_at = self.now;
-            if self.now > disturbed_until + recovery_limit(&world) {
+            if self.now > disturbed_until + RECOVERY + documented_waits(&world) {
                 for problem in problems {
                     world.report(problem);
                 }

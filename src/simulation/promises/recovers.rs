@@ -7,7 +7,7 @@ use super::confirmed::is_automatic;
 use super::{Breach, Violation, batches, consensus, sources, told, upgrades, whole};
 use crate::machine::Machine;
 use crate::scenario::job_file::{SIDE, release_of};
-use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind, job_key};
+use crate::scenario::{Act, Behaviour, Feature, JobAct, Kind, job_key};
 use crate::tasks::{Role, Task};
 use crate::world::{World, machine_of, node_id};
 use pannier_model::condition::ConditionKind;
@@ -53,15 +53,8 @@ fn unsettled(world: &World) -> Option<String> {
     let is_old = |time| crate::os::START_TIME + world.now > time + Duration::from_secs(300);
     // The cluster cannot know that a disconnected machine is dead.
     let awaits_return = |row: &Evaluation| row.trigger == EvalTrigger::MaxDisconnectTimeout && world.death().is_some();
-    // A release in stages repeats a failed download after an hour. The old version serves meanwhile.
-    let awaits_retry = |row: &Evaluation| {
-        let has_failed = world.state.latest_deployment(&row.job).is_some_and(|deployment| deployment.status == DeploymentStatus::Failed);
-        let is_staged = world.state.job(&row.job).is_some_and(|job| job.staging.is_some());
-        let has_missed_image = world.episodes.iter().any(|episode| episode.act == Act::Fault(Fault::MissingImage));
-        row.trigger == EvalTrigger::RollingUpdate && is_staged && has_failed && has_missed_image
-    };
-    let mut open = world.state.open_evaluations().filter(|row| row.status != EvalStatus::Blocked && is_old(row.create_time));
-    let open = open.find(|row| !awaits_return(row) && !awaits_retry(row))?;
+    let open =
+        world.state.open_evaluations().find(|row| row.status != EvalStatus::Blocked && is_old(row.create_time) && !awaits_return(row))?;
     Some(format!("an evaluation is open: {open:?}"))
 }
 
