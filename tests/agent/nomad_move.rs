@@ -208,7 +208,8 @@ fn a_cluster_moves_with_its_files_and_data_and_can_go_back() {
     agent.launch();
     vault.trust(&["http://127.0.0.1:4646", &agent.address()]);
 
-    let [copy, switch, back] = scripts_of_manual().try_into().unwrap();
+    // The first script only validates the files of an installed Nomad.
+    let [_, copy, switch, back] = scripts_of_manual().try_into().unwrap();
     let function = copy.lines().next().unwrap();
     shell(&copy, Some(&agent));
     assert_eq!(agent.get("/v1/namespace/shop")["Description"], "The shop");

@@ -85,8 +85,8 @@ fn a_box_without_an_assignment_leaves_its_site_unless_it_has_a_label() {
     let mut node = TestAgent::persistent(&format!("datacenter = \"edge\"\n{NODE}"), &arguments);
     node.token.clone_from(&server.token);
     node.launch();
-    server.wait("the node", || server.get("/v1/sites")[0]["Nodes"][0]["State"] == "ready");
-    let id = server.get("/v1/site/north")["Nodes"][0]["NodeID"].as_str().unwrap().to_owned();
+    server.wait("the node", || server.get("/v1/sites")[0]["Boxes"][0]["State"] == "ready");
+    let id = server.get("/v1/site/north")["Boxes"][0]["NodeID"].as_str().unwrap().to_owned();
     server.wait("the stored label", || node.get("/v1/client/metadata")["Dynamic"]["site"] == "north");
 
     let output = server.cli(&["node", "site", "-unset", &id]);

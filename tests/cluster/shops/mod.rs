@@ -126,7 +126,7 @@ impl Shops {
     fn wait_for_box(&self, site: &str, name: &str, state: &str) {
         let id = self.cluster.node_id(name);
         let is_meant = |row: &Value| row["NodeID"] == id && row["State"] == state;
-        self.wait(&format!("{name} to be {state}"), || self.site(site)["Nodes"].as_array().into_iter().flatten().any(is_meant));
+        self.wait(&format!("{name} to be {state}"), || self.site(site)["Boxes"].as_array().into_iter().flatten().any(is_meant));
     }
 
     /// The directory of the site's only volume.

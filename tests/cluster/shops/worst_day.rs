@@ -152,6 +152,6 @@ impl Shops {
     /// Unlike [`Shops::wait_for_box`], it asks nothing of the box.
     #[track_caller]
     fn wait_for_box_row(&self, site: &str, state: &str) {
-        self.wait(&format!("the node of {site} to be {state}"), || self.site(site)["Nodes"][0]["State"] == state);
+        self.wait(&format!("the node of {site} to be {state}"), || self.site(site)["Boxes"][0]["State"] == state);
     }
 }
