@@ -17,7 +17,7 @@ use crate::promises::consensus::Consensus;
 use crate::promises::unattended::Outages;
 use crate::promises::{Breach, Violation, bad_settings, kept, planned, recovers, told, upgrades, whole};
 use crate::rng::Rng;
-use crate::scenario::{Act, Fault, Feature, Scenario, Step, Target};
+use crate::scenario::{Act, Fault, Feature, Scenario, Step, Target, job_key};
 use crate::users::Users;
 use crate::world::{Context, Episode, World, machine_of};
 use pannier_model::DeploymentStatus;
@@ -60,7 +60,7 @@ fn documented_waits(world: &World) -> Duration {
     let is_boot = |episode: &Episode| matches!(episode.act, Act::Fault(Fault::Reboot | Fault::PowerCut | Fault::Blackout));
     let boots_after = |death: &Episode| world.episodes.iter().any(|episode| is_boot(episode) && episode.until > death.from);
     let awaits_boot = has_app(Feature::Standby) && world.death().is_some_and(boots_after);
-    let has_failed = |app| world.deployment(app).is_some_and(|deployment| deployment.status == DeploymentStatus::Failed);
+    let has_failed = |app| world.state.deployments_of_job(&job_key(app)).any(|deployment| deployment.status == DeploymentStatus::Failed);
     let awaits_download = world.episodes.iter().any(|episode| episode.act == Act::Fault(Fault::MissingImage))
         && (0..world.apps.len()).any(|app| world.app(app).is_staged() && has_failed(app));
     BOOT_TIME * u32::from(awaits_boot) + DOWNLOAD_RETRY * u32::from(awaits_download)
