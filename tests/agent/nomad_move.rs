@@ -185,7 +185,8 @@ fn a_cluster_moves_with_its_files_and_data_and_can_go_back() {
     vault.run("kv put secret/web password=open");
     let shell = |script: &str, new: Option<&TestAgent>| {
         let mut command = Command::new("bash");
-        command.args(["-eo", "pipefail", "-c", script]).current_dir(dir).env("CHECKPOINT_DISABLE", "1");
+        // A failure then also shows what the commands have printed.
+        command.args(["-eo", "pipefail", "-c", &format!("exec >&2\n{script}")]).current_dir(dir).env("CHECKPOINT_DISABLE", "1");
         command.env("PATH", format!("{}/path:{}", dir.display(), std::env::var("PATH").unwrap()));
         command.env("OLD_ADDR", "http://127.0.0.1:4646").env("OLD_TOKEN", OLD_TOKEN);
         must(command.envs(new.into_iter().flat_map(|agent| [("NOMAD_ADDR", agent.address()), ("NOMAD_TOKEN", agent.token.clone())])))
