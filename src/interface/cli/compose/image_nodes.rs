@@ -68,7 +68,7 @@ impl ImageNodes<'_> {
         listings.into_iter().flatten().collect()
     }
 
-    /// `None` if the node is the node of a `site`, and is silent.
+    /// `None` if the node belongs to a `site`, and is silent.
     async fn images_of(&self, id: &str, name: &str, site: Option<&str>) -> Option<Listing> {
         let mut request = pin!(self.client.list_images(Some(id)));
         if let Ok(listing) = tokio::time::timeout(SILENCE, &mut request).await {
