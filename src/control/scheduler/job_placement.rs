@@ -11,6 +11,7 @@ use super::packing::Fleet;
 use super::preempt::Preemptor;
 use super::quota::Budget;
 use super::reconcile::{Context, GroupChanges, Instance, PredecessorAction, StopOrder};
+use super::removed_groups::former_group;
 use super::same_node::SameNode;
 use super::silent_nodes::UnsteadyNodes;
 use super::versions::{AllowedNodes, Versions};
@@ -85,7 +86,7 @@ impl Scheduler {
             for number in 0_u64.. {
                 let Some(Batch { spec, canary, places, held_nodes }) = batches.pop_front() else { break };
                 let older = spec.and_then(|spec| view.job_spec(&spec));
-                let own = older.as_ref().and_then(|older| Some((&**older, older.group(&group.name)?)));
+                let own = older.as_ref().and_then(|older| Some((&**older, former_group(job, older, group)?)));
                 let (job, group) = own.unwrap_or((job, group));
                 let profile = if own.is_some() { self.profile(view, job, group) } else { Arc::clone(&profile) };
                 let reference = job.reference();

@@ -16,7 +16,7 @@ use crate::view::StateView;
 use crate::{deployment, steps, volumes};
 use pannier_model::event_cause::EventCause;
 use pannier_model::standby::{SwitchCause, TakeoverKind};
-use pannier_model::verdict::Verdict;
+use pannier_model::verdict::{Failure, Verdict};
 use pannier_model::volume::VolumeOperation;
 use pannier_model::workflow::order::{Leaving, due_to_stop};
 use pannier_model::{AllocId, Allocation, Job, JobType, NodeId, StopReason, TaskGroup, Text, Volume};
@@ -84,10 +84,13 @@ impl Moves<'_> {
             if !moves_with_data && !self.has_to_move(old) {
                 continue;
             }
-            let may_stay = judge.health_after_move(old, group).works() && self.has_time(old);
+            let health = judge.health_after_move(old, group);
+            let may_stay = health.works() && self.has_time(old);
             let is_planned = moves_with_data || self.is_drained_or_rebalanced(old);
             if old.is_canary() || !moves_without_gap(self.job, group) {
-                if may_stay && is_planned && needed.contains(&old.id) {
+                // The last report may be older than the instance's start, so only a silent node ends this wait.
+                let is_reachable = health.verdict != Verdict::Failed(Failure::NodeUnreachable);
+                if is_reachable && self.has_time(old) && is_planned && needed.contains(&old.id) {
                     order.keep(old.id, Stay::Dependents);
                 }
             } else if let Some(successor) = newest.get(&(&old.group, old.index)).filter(|new| new.create_index > old.create_index) {

@@ -44,6 +44,14 @@ pub fn renamed_group<'a>(job: &'a Job, earlier: &Job, name: &str) -> Option<&'a 
     successor(job, earlier, name, false)
 }
 
+/// What `group` is in the `earlier` version, under the same name or a former one.
+pub fn former_group<'a>(job: &Job, earlier: &'a Job, group: &TaskGroup) -> Option<&'a TaskGroup> {
+    let was_renamed = |old: &&TaskGroup| {
+        job.group(&old.name).is_none() && renamed_group(job, earlier, &old.name).is_some_and(|new| new.name == group.name)
+    };
+    earlier.group(&group.name).or_else(|| earlier.groups.iter().find(was_renamed))
+}
+
 fn successor<'a>(job: &'a Job, earlier: &Job, name: &str, lacks_room: bool) -> Option<&'a TaskGroup> {
     let removed = earlier.group(name)?;
     let has_replicas = removed.count > 1 || job.job_type == JobType::System;

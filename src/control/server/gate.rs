@@ -132,7 +132,8 @@ pub fn group_of<'a>(state: &'a State, job: &'a Job, allocation: &Allocation) -> 
 /// The allocations that count for the budget of a group.
 pub fn members_of<'a>(state: &'a State, job: &'a Job, group: &'a TaskGroup) -> impl Iterator<Item = &'a Arc<Allocation>> {
     let is_member = move |other: &&Arc<Allocation>| {
-        other.group == group.name || (other.occupies() && group_of(state, job, other).is_some_and(|own| own.name == group.name))
+        let has_place = other.occupies() || other.is_current();
+        other.group == group.name || (has_place && group_of(state, job, other).is_some_and(|own| own.name == group.name))
     };
     state.allocations_of_job(&job.key).filter(is_member)
 }

@@ -55,8 +55,9 @@ pub fn reconcile(
     let adds_missing = step.is_none() || !context.job.runs_to_end(group);
     replacements.replace(sorted, adds_missing, &mut names, &mut changes);
     if holds_back && changes.counts.destructive == 0 {
-        // The successor of a renamed instance has the newest version, which must wait.
-        changes.places.retain(|place| place.previous.as_ref().is_none_or(|previous| previous.group == group.name));
+        // The newest version must wait, also for an instance that has joined this group only because both lack room.
+        let is_own = |place: &Instance| place.previous.as_ref().is_none_or(|previous| previous.group == group.name);
+        changes.places.retain(|place| place.spec.is_some() || is_own(place));
     }
     let wanted = rollout.canaries(outdated.len());
     if beside || wanted > 0 {

@@ -8,6 +8,7 @@ use super::reschedule;
 use super::rollout::Rollout;
 use super::sorted::Sorted;
 use super::{Comparison, Context, Difference, allocation_state, len};
+use crate::removed_groups::former_group;
 use crate::staging::Turns;
 use crate::versions::has_data;
 use pannier_model::{Allocation, JobRef, StopReason, Task, TaskGroup};
@@ -234,7 +235,7 @@ impl Replacements<'_, '_> {
     fn older_group(&self, reference: &JobRef) -> Option<u32> {
         let known = reference.modify_index >= self.context.job.create_index;
         let job = self.context.view.job_spec(reference).filter(|_| known)?;
-        job.group(&self.group.name).map(if self.context.view.config().autoscaling {
+        former_group(self.context.job, &job, self.group).map(if self.context.view.config().autoscaling {
             TaskGroup::max_scaled_count
         } else {
             TaskGroup::max_count

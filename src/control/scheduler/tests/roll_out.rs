@@ -217,6 +217,28 @@ fn a_renamed_group_serves_until_the_deployment_ends_unless_it_is_in_the_way() {
 }
 
 #[test]
+fn a_lost_instance_of_a_renamed_group_keeps_its_version_until_the_promotion() {
+    let mut state = FakeState::new(5);
+    let version = |name: &str| {
+        let mut job = job("j", 3);
+        let group = &mut job.groups[0];
+        group.name = name.into();
+        group.networks = vec![testing::port("http", Some(80))];
+        group.update = Some(UpdateStrategy { max_parallel: 1, canary: 1, ..UpdateStrategy::default() });
+        job
+    };
+    let old = state.register(version("web"));
+    run(&mut state, &old);
+    let lost = state.live(&old.key)[0].node_id;
+    let new = state.register(version("app"));
+    run(&mut state, &new);
+    state.edit_node(lost.0, |node| node.status = NodeStatus::Down);
+    run(&mut state, &new);
+    assert_eq!(live_versions(&state, &new), [0, 0, 0, 1]);
+    assert_eq!(state.live(&new.key).iter().filter(|allocation| *allocation.group == *"web").count(), 3);
+}
+
+#[test]
 fn a_lower_count_waits_for_the_version_that_comes_with_it() {
     let mut state = FakeState::new(3);
     let registered = state.register(with_max_parallel(job("j", 3), 1));

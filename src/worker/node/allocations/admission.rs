@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::alloc_runner::AllocView;
 use pannier_model::fit::Usage;
-use pannier_model::{AllocId, Allocation, Node};
+use pannier_model::{AllocId, Allocation, Node, ResourceRequest};
 use pannier_rpc::AssignmentBatch;
 
 /// The allocations that take up resources on the node.
@@ -66,11 +66,20 @@ impl Occupants {
     }
 }
 
+/// Whether `allocation` needs a port, a core or a device that the `others` hold.
+pub fn collides<'a>(node: &Node, allocation: &Allocation, others: impl IntoIterator<Item = &'a Arc<Allocation>>) -> bool {
+    let mut usage = Usage::default();
+    others.into_iter().for_each(|other| usage.add(node, other));
+    usage.requested = ResourceRequest::default();
+    let fits_alone = Usage::default().try_add(node, allocation).is_ok();
+    fits_alone && usage.try_add(node, allocation).is_err()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing;
-    use pannier_model::{AllocDesiredStatus, MebiBytes, ResourceRequest};
+    use pannier_model::{AllocDesiredStatus, AssignedPort, MebiBytes};
     use pannier_rpc::Assignment;
 
     fn holding(name: &str, memory: u64, desired: AllocDesiredStatus) -> Assignment {
@@ -132,5 +141,21 @@ mod tests {
         assert_eq!(occupants.in_the_way_of(&node, &new.allocation), [id], "it is not in its own way");
         occupants.ended(id);
         assert!(occupants.in_the_way_of(&node, &new.allocation).is_empty());
+    }
+
+    #[test]
+    fn allocations_collide_at_a_port_but_not_for_lack_of_memory() {
+        let mut node = testing::node();
+        node.resources.memory = MebiBytes(1000);
+        node.resources.reserved_ports = vec![22];
+        let listening = |value| {
+            let mut allocation = holding("till", 800, AllocDesiredStatus::Run).allocation;
+            let port = AssignedPort { label: "http".into(), value, to: 0, host_ip: "127.0.0.1".into(), shared: false };
+            Arc::make_mut(&mut allocation).ports = vec![port].into();
+            allocation
+        };
+        assert!(collides(&node, &listening(80), [&listening(80)]));
+        assert!(!collides(&node, &listening(80), [&listening(81)]));
+        assert!(!collides(&node, &listening(22), [&listening(81)]), "the other allocation is not the cause");
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::decision::{has_auto_revert, is_same_instance, keeps_stopped};
 use super::record::{Kept, Phase, Record};
 use crate::alloc_runner::AllocView;
+use crate::allocations::admission::collides;
 use crate::allocations::runners::Runners;
 use crate::shared::Shared;
 use pannier_model::{AllocId, JobKey, StopReason, TaskState};
@@ -87,13 +88,16 @@ fn is_for_revertible_update(stop: &Assignment, batch: &AssignmentBatch) -> bool 
     }
 }
 
-/// A revived allocation serves until the servers replace, stop or move its instance.
+/// A revived allocation serves until the servers replace, stop or move its instance, or give its port or device to another.
 fn end_superseded(shared: &Shared, runners: &Runners, batch: &AssignmentBatch, known: &BTreeSet<AllocId>, record: &mut Record) {
     let mut serving_jobs = BTreeSet::new();
     for kept in record.kept.iter_mut().filter(|kept| kept.phase == Phase::Revived) {
         let Some(view) = runners.view(kept.id) else { continue };
-        let has_volumes = shared.volumes.has_all_of(&shared.node.load(), &view.assignment);
-        if !has_volumes || !awaits_replacement(&view.assignment, kept.successor, batch, known) {
+        let node = shared.node.load();
+        let has_volumes = shared.volumes.has_all_of(&node, &view.assignment);
+        let new = batch.assignments.iter().map(|row| &row.allocation).filter(|row| !row.is_terminal() && !known.contains(&row.id));
+        let is_in_the_way = collides(&node, &view.assignment.allocation, new);
+        if !has_volumes || is_in_the_way || !awaits_replacement(&view.assignment, kept.successor, batch, known) {
             kept.phase = Phase::Ending;
         } else if kept.successor.is_some() {
             serving_jobs.insert(kept.job.clone());

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::decision::{Decision, Member, decide, successors};
 use super::record::{Abandoned, Kept, Phase, Record};
 use crate::alloc_runner::AllocMessage;
-use crate::allocations::admission::Occupants;
+use crate::allocations::admission::{Occupants, collides};
 use crate::allocations::runners::Runners;
 use crate::shared::Shared;
 use crate::storage::alloc_dir::AllocDir;
@@ -112,6 +112,10 @@ impl Controller {
             self.waiting_since.remove(job);
         }
         if let Decision::GoBack { revive, abandon, version } = &decision {
+            if self.has_lost_resources(members, revive, abandon) {
+                tracing::debug!(job = %job.id, "cannot roll back while another allocation has a port, a core or a device of the old version");
+                return;
+            }
             tracing::warn!(job = %job.id, version = *version, "an update cannot succeed without the servers; rolling back to the last healthy version");
             for kept in record.kept.iter_mut().filter(|kept| revive.contains(&kept.id)) {
                 let Some(old) = find(members, kept.id) else { continue };
@@ -123,6 +127,15 @@ impl Controller {
         } else if !has_revived && (decision == Decision::Release || waited >= STALL_TIMEOUT) {
             record.kept.retain(|kept| kept.job != *job);
         }
+    }
+
+    /// Whether the servers have given something of a kept allocation to one that goes on.
+    fn has_lost_resources(&self, members: &[Member], revive: &[AllocId], abandon: &[AllocId]) -> bool {
+        let views = self.runners.all().into_iter().map(|(_, handle)| handle.view()).filter(|view| !view.over);
+        let mut staying: Vec<_> = views.map(|view| view.assignment.allocation).collect();
+        staying.retain(|other| !revive.contains(&other.id) && !abandon.contains(&other.id));
+        let node = self.shared.node.load();
+        revive.iter().filter_map(|id| find(members, *id)).any(|old| collides(&node, old.row(), &staying))
     }
 
     /// Starts the allocations that are due, once all that have to end are journalled as ended and have freed their networks.

@@ -11,7 +11,8 @@
 //! A decision is in the [`record`] before it is carried out, and each step can be repeated after a power cut.
 //!
 //! If the servers cannot place the old version, as on an ineligible node, its tasks go on unlisted; a stop of the job or a drain ends them
-//! within 30 seconds. A rollback needs the servers with `health_check = "manual"`, and if the update changes artifacts on a sticky disk.
+//! within 30 seconds. A rollback needs the servers with `health_check = "manual"`, if the update changes artifacts on a sticky disk, and
+//! while another allocation has a port, a core or a device of the old version.
 
 mod assignments;
 mod controller;
