@@ -249,6 +249,7 @@ impl Scheduler {
             let stops = reconcile::stop_all(view, &removed);
             decision.tally_stops(name, &stops);
             decision.stops.extend(stops);
+            decision.stops.extend(removed_groups::settle_failures(&job, &removed));
         }
         self.revert_nodes(&context, &versions.reverts, &allocations, &mut reconciled, &mut decision);
         let deployed = current.or(decision.new_deployment.as_ref());

@@ -17,10 +17,12 @@ use std::sync::Arc;
 use super::budget::Judge;
 use super::decision::{Decision, Reconciled};
 use super::packing::{Fleet, NodeOrd};
-use super::reconcile::{self, Context, Difference, Instance, WaitingAllocation};
+use super::reconcile::{self, Context, Difference, Instance, StopOrder, WaitingAllocation};
 use super::versions::is_proved;
 use super::view::StateView;
-use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, NodeId, NodeStatus, ResourceRequest, TaskGroup, fit};
+use pannier_model::{
+    AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, NodeId, NodeStatus, ResourceRequest, StopReason, TaskGroup, fit,
+};
 
 /// Gives the allocations of each renamed group to its successor, if they have to be replaced one by one. `lacks_room`: the new instances do
 /// not fit beside the old ones.
@@ -125,6 +127,12 @@ pub fn still_serves(context: &Context<'_>, decision: &Decision, groups: &[Reconc
     let has_successor = context.job.groups.iter().any(|group| group.count > 0 && !group.run_once && earlier.group(&group.name).is_none());
     let mut starting = groups.iter().filter(|new| new.changes.places.iter().any(|place| place.spec.is_none()));
     has_successor && !starting.any(|new| new.group.takes_data_of(&earlier, &row.group) || share_static_port(new.group, removed))
+}
+
+/// Stops the failed ones of the `removed` instances. Nothing replaces them, so they would count as failed instances for ever.
+pub fn settle_failures(job: &Job, removed: &[Arc<Allocation>]) -> Vec<StopOrder> {
+    let failed = removed.iter().filter(|row| !job.job_type.is_batch() && row.is_client_terminal() && row.is_current());
+    failed.map(|row| StopOrder { alloc: row.id, reason: StopReason::NotNeeded, client_status: None }).collect()
 }
 
 /// Corrects the status of the `postponed` instances of a removed group whose nodes are away. No reconciliation looks at them.

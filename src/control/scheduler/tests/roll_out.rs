@@ -239,6 +239,20 @@ fn a_lost_instance_of_a_renamed_group_keeps_its_version_until_the_promotion() {
 }
 
 #[test]
+fn a_failed_instance_of_a_removed_group_no_longer_counts() {
+    let mut state = FakeState::new(2);
+    let old = state.register(job("j", 1));
+    run(&mut state, &old);
+    let failed = state.live(&old.key)[0].id;
+    state.edit(failed, |allocation| allocation.client_status = AllocClientStatus::Failed);
+    let mut renamed = job("j", 1);
+    renamed.groups[0].name = "app".into();
+    let new = state.register(renamed);
+    let plan = run(&mut state, &new);
+    assert_eq!(plan.stops.iter().map(|stop| stop.alloc).collect::<Vec<_>>(), [failed]);
+}
+
+#[test]
 fn a_lower_count_waits_for_the_version_that_comes_with_it() {
     let mut state = FakeState::new(3);
     let registered = state.register(with_max_parallel(job("j", 3), 1));

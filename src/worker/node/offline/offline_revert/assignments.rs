@@ -10,7 +10,7 @@ use crate::alloc_runner::AllocView;
 use crate::allocations::admission::collides;
 use crate::allocations::runners::Runners;
 use crate::shared::Shared;
-use pannier_model::{AllocId, JobKey, StopReason, TaskState};
+use pannier_model::{AllocId, JobKey, Node, StopReason, TaskState};
 use pannier_rpc::{Assignment, AssignmentBatch};
 use pannier_runtime::drivers::docker::KeptImages;
 use pannier_util::blocking;
@@ -95,9 +95,10 @@ fn end_superseded(shared: &Shared, runners: &Runners, batch: &AssignmentBatch, k
         let Some(view) = runners.view(kept.id) else { continue };
         let node = shared.node.load();
         let has_volumes = shared.volumes.has_all_of(&node, &view.assignment);
-        let new = batch.assignments.iter().map(|row| &row.allocation).filter(|row| !row.is_terminal() && !known.contains(&row.id));
-        let is_in_the_way = collides(&node, &view.assignment.allocation, new);
-        if !has_volumes || is_in_the_way || !awaits_replacement(&view.assignment, kept.successor, batch, known) {
+        if !has_volumes
+            || is_in_the_way(&node, &view.assignment, batch, known)
+            || !awaits_replacement(&view.assignment, kept.successor, batch, known)
+        {
             kept.phase = Phase::Ending;
         } else if kept.successor.is_some() {
             serving_jobs.insert(kept.job.clone());
@@ -107,6 +108,12 @@ fn end_superseded(shared: &Shared, runners: &Runners, batch: &AssignmentBatch, k
     for kept in record.kept.iter_mut().filter(|kept| kept.phase == Phase::Revived && !serving_jobs.contains(&kept.job)) {
         kept.phase = Phase::Ending;
     }
+}
+
+/// The servers take the revived allocation for ended, so they may give what it holds to a new one.
+fn is_in_the_way(node: &Node, revived: &Assignment, batch: &AssignmentBatch, known: &BTreeSet<AllocId>) -> bool {
+    let rows = batch.assignments.iter().map(|row| &row.allocation);
+    collides(node, &revived.allocation, rows.filter(|row| !row.is_terminal() && !known.contains(&row.id)))
 }
 
 fn awaits_replacement(revived: &Assignment, successor: Option<AllocId>, batch: &AssignmentBatch, known: &BTreeSet<AllocId>) -> bool {
@@ -141,7 +148,7 @@ mod tests {
 
     use super::*;
     use crate::testing;
-    use pannier_model::AllocDesiredStatus;
+    use pannier_model::{AllocDesiredStatus, AssignedPort};
 
     /// Whether instance 0 goes on after the stop of its successor, and the placement of the instance `placed`.
     fn serves(reason: StopReason, placed: Option<u32>) -> bool {
@@ -167,5 +174,30 @@ mod tests {
         assert!(serves(StopReason::Reverted, Some(1)));
         assert!(!serves(StopReason::Reverted, Some(0)));
         assert!(!serves(StopReason::NotNeeded, None));
+    }
+
+    #[test]
+    fn revived_allocation_gives_way_to_a_new_one_that_has_its_port() {
+        let listening = |job, value| {
+            let mut assignment = testing::assignment(job);
+            let port = AssignedPort { label: "http".into(), value, to: 0, host_ip: "127.0.0.1".into(), shared: false };
+            Arc::make_mut(&mut assignment.allocation).ports = vec![port].into();
+            assignment
+        };
+        let gives_way = |port| {
+            let assignments = vec![listening("scale", port)];
+            let batch = AssignmentBatch {
+                site: None,
+                index: 1,
+                complete: true,
+                assignments,
+                volumes: None,
+                cluster_network: false,
+                downloads: None,
+            };
+            is_in_the_way(&testing::node(), &listening("till", 80), &batch, &BTreeSet::new())
+        };
+        assert!(gives_way(80));
+        assert!(!gives_way(81));
     }
 }
