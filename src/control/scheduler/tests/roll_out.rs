@@ -229,13 +229,13 @@ fn a_lost_instance_of_a_renamed_group_keeps_its_version_until_the_promotion() {
     };
     let old = state.register(version("web"));
     run(&mut state, &old);
-    let lost = state.live(&old.key)[0].node_id;
+    let lost = state.live(&old.key).remove(0);
     let new = state.register(version("app"));
     run(&mut state, &new);
-    state.edit_node(lost.0, |node| node.status = NodeStatus::Down);
+    state.edit_node(lost.node_id.0, |node| node.status = NodeStatus::Down);
     run(&mut state, &new);
-    assert_eq!(live_versions(&state, &new), [0, 0, 0, 1]);
-    assert_eq!(state.live(&new.key).iter().filter(|allocation| *allocation.group == *"web").count(), 3);
+    let replacement = state.live(&new.key).into_iter().find(|allocation| allocation.history.previous == Some(lost.id)).unwrap();
+    assert_eq!((&*replacement.group, replacement.job.version), ("web", 0));
 }
 
 #[test]
