@@ -92,6 +92,12 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
             continue;
         }
         let group = if member.has_site_change { None } else { group_of(situation.state, situation.job, allocation) };
+        // Nothing would replace an instance of a removed group that fails with a new value.
+        let is_removed = group.is_some_and(|group| situation.job.group(&group.name).is_none());
+        if is_removed && queue.changes.contains_key(&allocation.id) {
+            waits.push(None);
+            continue;
+        }
         let budget = group
             .and_then(|group| budgets.entry(&group.name).or_insert_with(|| budget(situation, restart, group, queue, &exempt)).as_mut());
         if let Some(budget) = budget

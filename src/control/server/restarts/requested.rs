@@ -88,6 +88,10 @@ fn is_due(job: &Job, options: &RestartOptions, allocation: &Allocation) -> bool 
     if !allocation.is_current() || allocation.is_stopped_in_place() {
         return false;
     }
+    // Only the update can replace an instance of a group that the job no longer has.
+    if options.reschedules && job.group(&allocation.group).is_none() {
+        return false;
+    }
     if !allocation.is_terminal() {
         return options.tasks.is_empty() || named_tasks(options, allocation).next().is_some();
     }

@@ -160,6 +160,11 @@ impl AllocRunner {
             *undone = None;
             return None;
         }
+        // An instance that has never started, as for lack of its image, says nothing about the values.
+        if slots.values().all(|slot| slot.machine.state().started_at.is_none()) {
+            cache.change_instance(self.id(), Instance::note_failure);
+            return None;
+        }
         let has_paused = undone.is_none_or(|(at, pause)| at + pause <= now);
         cache.change_versions(|versions| {
             if has_paused && versions.undo_revert(self.id(), generation) {
