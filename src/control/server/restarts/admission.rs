@@ -11,7 +11,7 @@ use crate::gate::{group_of, members_of};
 use pannier_model::event_cause::EventCause;
 use pannier_model::restart::{Cause, Restart, Slot, Wait};
 use pannier_model::verdict::{Failure, Health, Standing, Verdict};
-use pannier_model::{AllocId, Allocation, Job, JobType, Node, NodeId, StopReason, TaskGroup, Text};
+use pannier_model::{AllocId, Allocation, DeploymentStatus, Job, JobType, Node, NodeId, StopReason, TaskGroup, Text};
 use pannier_rpc::restart_turn::SettingChange;
 use pannier_scheduler::budget::{Act, Judge, Obstacle, Permits, Role, StopBudget};
 use pannier_state::State;
@@ -76,6 +76,8 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
     let mut budgets: BTreeMap<&Text, Option<StopBudget>> = BTreeMap::new();
     let mut admission = Admission { open_stage: schedule.open_stage(), ..Admission::default() };
     let mut waits = Vec::new();
+    let deployment = situation.state.latest_deployment(&situation.job.key);
+    let is_update_open = deployment.is_some_and(|deployment| deployment.status != DeploymentStatus::Successful);
     for member in members.iter().filter(|member| member.is_waiting) {
         if queue.batch_size.is_some_and(|size| admission.granted.len() >= size) {
             break;
@@ -92,9 +94,9 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
             continue;
         }
         let group = if member.has_site_change { None } else { group_of(situation.state, situation.job, allocation) };
-        // Nothing would replace an instance of a removed group that fails with a new value.
+        // During the update, nothing would replace an instance of a removed group that fails with a new value.
         let is_removed = group.is_some_and(|group| situation.job.group(&group.name).is_none());
-        if is_removed && queue.changes.contains_key(&allocation.id) {
+        if is_removed && is_update_open && queue.changes.contains_key(&allocation.id) {
             waits.push(None);
             continue;
         }
