@@ -137,6 +137,12 @@ fn round_trips_change_nothing_and_removals_work() {
     }
     let agent = TestAgent::start_temporary();
     let read = || agent.get("/v1/job/shop");
+    // A new version is refused while the step of the current one runs.
+    let wait_for_step = || {
+        let version = read()["Version"].take();
+        let has_ended = |row: &Value| row["TaskGroup"] == "setup" && row["JobVersion"] == version && row["ClientStatus"] == "complete";
+        agent.wait("the end of the step", || agent.allocations("shop").iter().any(has_ended));
+    };
     agent.run_job(SHOP);
     let first = read();
     let converted = agent.cli_ok(&["job", "run", "-output", agent.dir.path().join("job.nomad.hcl").to_str().unwrap()]);
@@ -151,16 +157,20 @@ fn round_trips_change_nothing_and_removals_work() {
     nomad(&agent, "job start -detach shop", "", 0);
     assert_eq!((&read()["Stop"], &read()["TaskGroups"]), (&json!(false), &first["TaskGroups"]));
 
+    wait_for_step();
     let mut edited = read();
     edited["TaskGroups"][1]["Services"][0].as_object_mut().unwrap().remove("Ingresses");
     agent.put("/v1/jobs", &json!({"Job": edited}));
     assert!(!read().to_string().contains("shop.internal") && read().to_string().contains("9/saved"));
     edited["TaskGroups"][1]["Volumes"]["data"]["Backup"] = Value::Null;
+    wait_for_step();
     agent.run_job(&edited.to_string());
     assert!(!read().to_string().contains("9/saved"));
 
     let without_notation = first.to_string().replace(meta_notation::KEY, "other");
+    wait_for_step();
     agent.run_job(&first.to_string());
+    wait_for_step();
     assert!(nomad(&agent, "job run -detach -json", &without_notation, 1).contains("your client has dropped them"));
     assert!(read().to_string().contains("9/saved"));
     nomad(&agent, "job stop -detach -purge shop", "", 0);
