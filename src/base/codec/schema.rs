@@ -235,6 +235,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("SigningKey", "rsa", 2),
     ("Silence", "created_at", 10),
     ("Site", "urgent_versions", 19),
+    ("SourceJob", "pending", 19),
     ("TaskData", "vault", 19),
     ("Skip", "DownloadFailed", 11),
     ("Standby", "is_unleased", 17),

@@ -185,6 +185,21 @@ pub struct SourceJob {
     pub state: SourceJobState,
     /// How the job would change if its file were applied: the `Diff` of a plan as JSON. Empty without drift, or if it is too large.
     pub diff: Text,
+    /// It is stored before the job is written, so that the next leader knows the input if this one dies before it stores the result.
+    #[serde(default)]
+    pub pending: Option<PendingInput>,
+}
+
+/// The input that a sync is about to apply to a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingInput {
+    pub commit: Text,
+    pub digest: Digest,
+}
+
+impl PendingInput {
+    /// The format level that has it.
+    pub const SINCE: u32 = 19;
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -219,6 +234,7 @@ impl SourceJob {
         self.job_index = job_index;
         self.runs_once = job.is_some_and(|job| job.job_type.is_batch() && !job.is_template());
         self.state = SourceJobState::Synced;
+        self.pending = None;
     }
 }
 

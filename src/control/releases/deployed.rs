@@ -74,8 +74,8 @@ pub struct Rollout {
 pub struct Unplaced {
     pub cause: Text,
     pub since: Timestamp,
-    /// The node with the project's containers or data is away, or a standby is taking over.
-    pub awaits_node: bool,
+    /// The node with the project's containers or data is away, a standby is taking over, or batch runs have the room.
+    pub is_temporary: bool,
 }
 
 impl Deployed {

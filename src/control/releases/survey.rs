@@ -140,7 +140,7 @@ impl<'a> ServiceProgress<'a> {
             Absence::Downloading => "running, downloading the new image",
             Absence::Held => "not updated, because its node is on hold",
         };
-        if let Some(unplaced) = self.job.unplaced.get(self.name()).filter(|unplaced| unplaced.awaits_node) {
+        if let Some(unplaced) = self.job.unplaced.get(self.name()).filter(|unplaced| unplaced.is_temporary) {
             return Some(format!("{state} ({})", unplaced.cause));
         }
         let dependencies: Vec<&str> = self.group.depends_on.iter().map(|dependency| &*dependency.group).collect();

@@ -63,7 +63,7 @@ mod view;
 pub mod volumes;
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -83,7 +83,7 @@ pub use autopilot::{HealthReport, ServerHealth};
 pub use nodes::heartbeats;
 pub use nodes::link as node_link;
 pub use pannier_state::requests::request_id;
-pub use projects::NodeRoutes;
+pub use projects::{NodeRoutes, awaits_runs};
 pub use snapshots::SavedState;
 pub use view::View;
 
@@ -92,6 +92,9 @@ pub use pannier_state::requests::{
 };
 
 use self::server_metrics::ServerMetrics;
+
+/// The time for nodes to tell a new leader what has happened since their last report to the former one.
+pub const REPORT_TIME: Duration = Duration::from_secs(5);
 
 /// Settings of a server. The defaults are Nomad's.
 #[derive(Clone, Debug)]
@@ -311,7 +314,7 @@ impl Server {
     }
 
     /// The time since the node's last heartbeat to this leader.
-    pub fn silence_of(&self, node: NodeId) -> Option<std::time::Duration> {
+    pub fn silence_of(&self, node: NodeId) -> Option<Duration> {
         let heard_at = self.with_heartbeats(|heartbeats| heartbeats.last_heard(node))?;
         Some(heard_at.elapsed())
     }

@@ -18,7 +18,7 @@ use pannier_gitops::plan::{Action, Kind, Step};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::job_report::{JobHealth, ProblemKind};
 use pannier_model::security::Digest;
-use pannier_model::source::{Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncOptions, SyncStage};
+use pannier_model::source::{PendingInput, Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncOptions, SyncStage};
 use pannier_model::{Job, JobKey, Text};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -168,6 +168,7 @@ impl Facts<'_> {
         if !differs(step) && (is_new || is_reverted) {
             record.set_applied(digest, self.commit, step.check_index, self.state.job(&key).map(|job| &**job));
         }
+        record.pending = self.pending_input(state, digest);
         jobs.insert(key.id, SourceJob { file: step.file.as_str().into(), state, diff: stored_diff(step, state, room), ..record });
         state == SourceJobState::Pending
     }
@@ -186,11 +187,21 @@ impl Facts<'_> {
         let is_own = |actor: &Actor| actor.kind == ActorKind::Source && actor.name == self.source.name;
         if let Some(job) = self.newer_version(key, &record, &is_own) {
             let commit = job.submitter.as_ref().and_then(|actor| actor.applied_commit().cloned()).unwrap_or_default();
-            // The input of another commit is not known. No input has this digest.
-            let digest = digest.filter(|_| commit == *self.commit).unwrap_or_default();
-            record.set_applied(digest, &commit, job.job_modify_index, Some(&job));
+            record.set_applied(self.input_of(&key.id, &commit, digest), &commit, job.job_modify_index, Some(&job));
         }
         record
+    }
+
+    pub(super) fn pending_input(&self, state: SourceJobState, digest: Digest) -> Option<PendingInput> {
+        (state == SourceJobState::Pending).then(|| PendingInput { commit: self.commit.clone(), digest })
+    }
+
+    /// The digest of the input that an earlier sync of `commit` has applied to a job. `current` is that of this sync's input.
+    /// If it is not known, the result is a digest that no input has.
+    pub(super) fn input_of(&self, id: &Text, commit: &Text, current: Option<Digest>) -> Digest {
+        let pending = self.source.status.jobs.get(id).and_then(|record| record.pending.as_ref());
+        let stored = pending.filter(|pending| pending.commit == *commit).map(|pending| pending.digest);
+        stored.or(current.filter(|_| commit == self.commit)).unwrap_or_default()
     }
 
     /// The newest version of the job that is newer than the record, and has such a submitter.

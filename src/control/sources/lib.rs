@@ -38,15 +38,16 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use self::owners::{ApiResult, Caller, Owners, PreviewPart, ReleaseOrder, Released, Routes, WAITS_FOR_TURN};
 use self::poller::Poller;
 pub use self::repository::{Checkout, GitResult, Repositories, Repository};
 use pannier_gitops::git::GitError;
 use pannier_model::Text;
-use pannier_model::source::{Source, SyncCause, SyncOptions, SyncStage};
-use pannier_server::Server;
+use pannier_model::source::{Source, SourceJobState, SyncCause, SyncOptions, SyncStage};
 use pannier_server::controller::{Controller, OnError, RoundError, changed, while_leading};
+use pannier_server::{REPORT_TIME, Server};
 use pannier_state::{State, Table};
 use pannier_util::task::OwnedTask;
 
@@ -108,6 +109,7 @@ struct Sources {
     tasks: BTreeMap<Text, (Arc<Source>, OwnedTask)>,
     /// The previews that were told to remove themselves.
     ending: BTreeSet<Text>,
+    leads_since: Instant,
 }
 
 impl Controller<Arc<Context>> for Sources {
@@ -116,7 +118,7 @@ impl Controller<Arc<Context>> for Sources {
 
     fn new(context: &Arc<Context>) -> Self {
         let table = context.server.store().watch_table(Table::Sources);
-        Self { context: Arc::clone(context), table, tasks: BTreeMap::new(), ending: BTreeSet::new() }
+        Self { context: Arc::clone(context), table, tasks: BTreeMap::new(), ending: BTreeSet::new(), leads_since: Instant::now() }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
@@ -129,7 +131,10 @@ impl Controller<Arc<Context>> for Sources {
                 drop(server.sync_requests().add(&source.name, SyncOptions::default()));
             }
             self.tasks.entry(source.name.clone()).or_insert_with(|| {
-                let task = OwnedTask::spawn(Poller::new(Arc::clone(&self.context), Arc::clone(source)).run(pause));
+                // A successor may have crashed while there was no leader, and would look healthy until its node has reported.
+                let has_orphans = source.status.jobs.values().any(|record| record.state == SourceJobState::Orphaned);
+                let for_reports = if has_orphans { REPORT_TIME.saturating_sub(self.leads_since.elapsed()) } else { Duration::ZERO };
+                let task = OwnedTask::spawn(Poller::new(Arc::clone(&self.context), Arc::clone(source)).run(pause + for_reports));
                 pause += START_GAP;
                 (Arc::clone(source), task)
             });

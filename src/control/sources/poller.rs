@@ -18,7 +18,7 @@ use pannier_gitops::git::GitError;
 use pannier_gitops::plan::{Kind, RemovedJob};
 use pannier_gitops::{apply, release};
 use pannier_model::project_release::ProjectRelease;
-use pannier_model::source::{AppliedCommit, Source, SourceJobState, SourceOwner, SourceStatus, SyncOptions, SyncStage};
+use pannier_model::source::{AppliedCommit, PendingInput, Source, SourceJobState, SourceOwner, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
 use pannier_raft::Consistency;
 use pannier_state::objects::Write;
@@ -215,10 +215,14 @@ impl Poller {
         let steps: Vec<Planned<'_>> =
             plan.steps.iter().filter_map(|step| Some((step, directory.objects.get(step.object)?.digest))).collect();
         let skipped = &directory.skipped;
-        let Decision { status, writes, prunes, rollbacks } =
+        let Decision { mut status, writes, prunes, rollbacks } =
             Facts { state: &self.context.server.store().load(), source, principal, commit: &id, skipped, options }.decide(&steps)?;
-        // The claims come first. So no other source takes the jobs, and the next leader knows them.
-        if steps.iter().any(|(step, _)| step.kind == Kind::Job && !source.claims(&step.name)) {
+        if !writes.is_empty() && !self.context.server.raft().can_use_level(PendingInput::SINCE).boxed().await {
+            status.jobs.values_mut().for_each(|record| record.pending = None);
+        }
+        // The claims and the inputs come first. So no other source takes the jobs, and the next leader knows what this one has applied.
+        let has_new_claims = steps.iter().any(|(step, _)| step.kind == Kind::Job && !source.claims(&step.name));
+        if has_new_claims || !pending_inputs(&status).eq(pending_inputs(&source.status)) {
             self.store(&status).await.map_err(|error| Failure::new(SyncStage::Plan, &error))?;
         }
         progress.status = status;
@@ -293,6 +297,10 @@ impl Poller {
             }
         }
     }
+}
+
+fn pending_inputs(status: &SourceStatus) -> impl Iterator<Item = (&Text, &PendingInput)> {
+    status.jobs.iter().filter_map(|(id, record)| Some((id, record.pending.as_ref()?)))
 }
 
 fn reverted(status: &SourceStatus) -> impl Iterator<Item = &Text> {

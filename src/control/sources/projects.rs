@@ -62,6 +62,7 @@ impl Facts<'_> {
                 (SourceJobState::Drifted, Some(step)) if !differs(step) => SourceJobState::Synced,
                 _ => state,
             };
+            record.pending = self.pending_input(record.state, digest);
             record.diff = step.map(|step| stored_diff(step, record.state, room)).unwrap_or_default();
             record.file = steps[0].0.file.as_str().into();
             decision.status.jobs.insert(id, record);
@@ -83,7 +84,7 @@ impl Facts<'_> {
         // A leader may have died between its release and the status. The versions of the jobs tell only of those that it has changed.
         let Some((release, commit)) = self.last_own_release(key) else { return members };
         for member in members.iter_mut().filter(|member| self.source.claims(&member.id) && member.record.job_index < release.create_index) {
-            let digest = if commit == self.commit { member.digest } else { Digest::default() };
+            let digest = self.input_of(&member.id, commit, Some(member.digest));
             member.record.set_applied(digest, commit, release.create_index, None);
         }
         members

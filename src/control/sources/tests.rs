@@ -175,6 +175,16 @@ fn the_next_leader_finds_what_a_dead_one_has_registered() {
     assert_eq!(world.sync(&[("web", 3)]), "web");
     world.register(("web", 1), ActorKind::AutoRevert.into());
     assert_eq!((world.sync(&[("web", 3)]).as_str(), world.states()), ("", vec![Reverted]));
+
+    world.dies = true;
+    assert_eq!(world.sync(&[("web", 4)]), "web");
+    world.register(("web", 1), ActorKind::AutoRevert.into());
+    assert_eq!(world.sync(&[("web", 4), ("other", 1)]), "other", "the commit of another file does not end the revert");
+
+    world.dies = true;
+    assert_eq!(world.sync(&[("web", 5), ("other", 1)]), "web");
+    world.register(("web", 1), ActorKind::AutoRevert.into());
+    assert_eq!(world.sync(&[("web", 6), ("other", 1)]), "web");
 }
 
 #[test]

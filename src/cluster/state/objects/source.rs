@@ -42,6 +42,7 @@ impl Object for Source {
             runs_once: true,
             state: SourceJobState::Drifted,
             diff: "{}".into(),
+            pending: None,
         };
         let (id, subject, author) = ("a1".into(), "Add web".into(), "Ann".into());
         Self {

@@ -27,7 +27,7 @@ const FIRST_OBSERVATION: Duration = Duration::from_millis(500);
 /// A place may become free at any moment, as when another job is stopping.
 const PLACEMENT_PATIENCE: Duration = Duration::from_secs(3);
 
-/// The time for a node to reboot, or for a standby to take over.
+/// The time for a node to reboot, for a standby to take over, or for a run to end.
 const NODE_PATIENCE: Duration = Duration::from_secs(300);
 
 /// How long an unchanged service may fail after the changed ones are ready.
@@ -317,11 +317,11 @@ impl<'a> Judge<'a> {
         let lacks_place = |service: &&ServiceProgress<'_>| service.is_incomplete() && service.absence != Some(Absence::Held);
         self.with_role(Role::Started).filter(lacks_place).find_map(|service| {
             let unplaced = service.job.unplaced.get(service.name())?;
-            if unplaced.awaits_node && service.job.rollout().is_some_and(|rollout| !rollout.downloading.is_empty()) {
+            if unplaced.is_temporary && service.job.rollout().is_some_and(|rollout| !rollout.downloading.is_empty()) {
                 // The download goes on when its node returns.
                 return None;
             }
-            let patience = if unplaced.awaits_node { NODE_PATIENCE } else { PLACEMENT_PATIENCE };
+            let patience = if unplaced.is_temporary { NODE_PATIENCE } else { PLACEMENT_PATIENCE };
             let is_lasting = service.job.is_evaluated && unplaced.since.max(self.release.updated_at) + patience <= self.now;
             is_lasting.then(|| ReleaseFailure::Unplaced(service.job.job.key.id.clone(), unplaced.cause.clone()))
         })

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use crate::restarts::{OrderError, RestartOrder};
-use crate::{Server, ServerError};
+use crate::{REPORT_TIME, Server, ServerError};
 use pannier_model::project_release::ProjectRelease;
 use pannier_model::restart::{Cause, Phase, Restart, RestartOptions};
 use pannier_model::{AllocId, Allocation, JobKey, Text};
@@ -19,9 +19,6 @@ use pannier_util::clock::Timestamp;
 
 /// An order is sent again if the node has reported no start for this long.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The time for nodes to tell a new leader what they have started for the former one.
-const REPORT_TIME: Duration = Duration::from_secs(5);
 
 pub(super) struct Starts {
     leads_since: Instant,

@@ -7,6 +7,7 @@ use crate::call::Call;
 use pannier_model::plan::PlacementMetrics;
 use pannier_model::{Job, JobType, TaskGroup, Text};
 use pannier_releases::{Deployed, Plan};
+use pannier_server::awaits_runs;
 use pannier_state::State;
 
 #[derive(Default)]
@@ -24,8 +25,9 @@ impl Forecast {
         for (service, metrics) in unplaced(call, state, deployed, job) {
             let lacks_room = metrics.nodes_exhausted > 0 || metrics.quota.is_some();
             let may_get_room = lacks_room && deployed.services().any(|other| other.name != service && gives_up_room(other, plan));
+            let awaits_runs = metrics.nodes_exhausted > 0 && awaits_runs(state, job, &service);
             let message = describe(&service, &metrics);
-            if is_awaited && plan.changes.contains_key(&service) && !may_get_room {
+            if is_awaited && plan.changes.contains_key(&service) && !may_get_room && !awaits_runs {
                 self.failures.push(message.clone());
             }
             self.warnings.push(message);

@@ -56,7 +56,7 @@ fn obstacle<'a>(service: &ServiceProgress<'a>, all: &[ServiceProgress<'a>]) -> O
         if !waits(awaited) {
             continue;
         }
-        if let Some(unplaced) = awaited.job.unplaced.get(awaited.name()).filter(|unplaced| !unplaced.awaits_node) {
+        if let Some(unplaced) = awaited.job.unplaced.get(awaited.name()).filter(|unplaced| !unplaced.is_temporary) {
             return Some(ReleaseFailure::Unplaced(awaited.job.job.key.id.clone(), unplaced.cause.clone()));
         }
         for dependency in &awaited.group.depends_on {

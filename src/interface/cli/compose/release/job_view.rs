@@ -113,7 +113,7 @@ impl Responses {
         };
         for problem in self.summary.condition.iter().flat_map(|condition| &condition.problems).filter(|problem| is_unplaced(problem)) {
             let since = earlier.and_then(|earlier| earlier.unplaced.get(problem.group.as_str())).map_or(now, |known| known.since);
-            let unplaced = Unplaced { cause: problem.message.as_str().into(), since, awaits_node: self.awaits_standby };
+            let unplaced = Unplaced { cause: problem.message.as_str().into(), since, is_temporary: self.awaits_standby };
             deployed.unplaced.insert(problem.group.as_str().into(), unplaced);
         }
         for (row, state) in &self.rows {
