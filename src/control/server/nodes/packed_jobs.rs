@@ -31,9 +31,11 @@ impl PackedJobs {
         // A node needs no stages, but it has to know that the job has some: it then keeps the versions of the job's variables, and
         // recognises a project with `sites`.
         let staging = job.staging.as_ref().map(|_| Arc::default());
-        // Nodes do not need the submitter and the tags.
+        // A node has to recognise a rollback, so that it does not return to the variables of the failed release. It needs no other
+        // submitter, and no tags.
+        let submitter = job.submitter.clone().filter(|_| job.is_automatic_revert());
         let packed = pack_job(
-            &Arc::new(Job { submitter: None, image_tags: Vec::new(), informs_handlers: false, staging, release, run, ..Job::clone(job) }),
+            &Arc::new(Job { submitter, image_tags: Vec::new(), informs_handlers: false, staging, release, run, ..Job::clone(job) }),
             level,
         )?;
         if is_single_run(job) {
@@ -57,6 +59,7 @@ fn is_single_run(job: &Job) -> bool {
 mod tests {
     use super::*;
     use pannier_codec::LEVEL;
+    use pannier_model::actor::ActorKind;
     use pannier_model::fixtures;
 
     #[test]
@@ -76,6 +79,15 @@ mod tests {
             let packed = PackedJobs::default().get(&job, LEVEL).unwrap();
             assert_eq!(packed, pack_job(&job, LEVEL).unwrap());
         }
+    }
+
+    #[test]
+    fn a_node_learns_of_a_rollback_and_of_no_other_submitter() {
+        let plain = fixtures::job("kiosk", JobType::System, 1);
+        let from = |kind: ActorKind| Arc::new(Job { submitter: Some(Arc::new(kind.into())), ..plain.clone() });
+        let sent = |kind| PackedJobs::default().get(&from(kind), LEVEL).unwrap();
+        assert_eq!(sent(ActorKind::AutoRevert), pack_job(&from(ActorKind::AutoRevert), LEVEL).unwrap());
+        assert_eq!(sent(ActorKind::Token), pack_job(&Arc::new(plain.clone()), LEVEL).unwrap());
     }
 
     #[test]
