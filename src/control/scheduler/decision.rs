@@ -18,7 +18,7 @@ use super::move_order::Moves;
 use super::node_reverts;
 use super::node_steps::NodeSteps;
 use super::packing::Fleet;
-use super::reconcile::{self, ChangeCounts, Comparison, Context, GroupChanges, Placeability, StopOrder, WaitingAllocation};
+use super::reconcile::{self, ChangeCounts, Comparison, Context, Difference, GroupChanges, Placeability, StopOrder, WaitingAllocation};
 use super::removed_groups;
 use super::same_node::{SameNode, groups_on_its_node};
 use super::silent_nodes::UnsteadyNodes;
@@ -226,7 +226,7 @@ impl Scheduler {
         volumes::displace_own_writers(&context, &mut reconciled);
         match current.filter(|current| current.only_downloads()) {
             Some(current) => downloads::settle(&context, current, &allocations, &reconciled, &mut decision),
-            None => decision.settle_deployment(&job, current, &reconciled, staged.as_ref(), new_id, now),
+            None => decision.settle_deployment(&context, &reconciled, staged.as_ref(), new_id),
         }
         if awaits_downloads {
             removed_groups::postpone_successors(view, &job, &allocations, &mut reconciled);
@@ -301,6 +301,15 @@ impl Scheduler {
     }
 }
 
+impl Reconciled<'_> {
+    /// Whether the newest version replaces the instances of the group, and has reached none of them.
+    fn is_left_out(&self, context: &Context<'_>) -> bool {
+        let is_outdated =
+            |row: &Arc<Allocation>| reconcile::difference(context.view, context.job, &row.job, self.group) == Difference::Destructive;
+        self.changes.is_all_away() && !self.changes.keep.is_empty() && self.changes.keep.iter().all(is_outdated)
+    }
+}
+
 impl Decision {
     /// The placement failures that users see. The wait for the job's own old instances is a normal step of an update.
     pub fn reported_failures(&self) -> BTreeMap<Text, Arc<PlacementMetrics>> {
@@ -334,14 +343,13 @@ impl Decision {
     /// Starts the deployment that the groups need, or ends the current one if nothing is left to do.
     fn settle_deployment(
         &mut self,
-        job: &Job,
-        current: Option<&Deployment>,
+        context: &Context<'_>,
         reconciled: &[Reconciled<'_>],
         staged: Option<&staging::Step>,
         id: DeploymentId,
-        now: Timestamp,
     ) {
-        if let Some(current) = current {
+        let Context { job, now, .. } = *context;
+        if let Some(current) = context.deployment {
             self.deployment = Some(current.id);
             let mut members = reconciled.iter().filter(|group| current.groups.contains_key(&group.group.name));
             let is_held = self.downloads.is_some() || reconciled.iter().any(|group| group.changes.holds_deployment);
@@ -351,6 +359,11 @@ impl Decision {
                 Some(step) => self.deployment_updates.extend(step.update(current, is_done)),
                 // Supersedes a promotion decided in the same evaluation, after which nothing is left to do.
                 None => self.deployment_updates.extend(is_done.then(|| deployment::succeeded(current))),
+            }
+            if is_done && reconciled.iter().any(|group| group.is_left_out(context)) {
+                // The deployment that updates this group later makes the version stable.
+                let success = self.deployment_updates.iter_mut().filter(|update| update.status == DeploymentStatus::Successful);
+                success.for_each(|update| update.is_unproven = true);
             }
         } else {
             self.start_deployment(job, reconciled, staged, id, now);

@@ -117,9 +117,14 @@ impl Moves<'_> {
     /// keeps the order also after the drain was cancelled.
     fn has_to_move(&self, instance: &Allocation) -> bool {
         let starts_first = || self.job.group(&instance.group).is_some_and(|group| moves_without_gap(self.job, group));
-        let is_planned = || self.is_drained_or_rebalanced(instance) || (instance.history.next.is_some() && starts_first());
+        let is_planned = || self.is_drained_or_rebalanced(instance) || (starts_first() && self.has_successor(instance));
         let follows_job = self.displaced.contains(&instance.id) && is_planned();
         !instance.is_terminal() && (instance.desired_transition.migrate || follows_job)
+    }
+
+    fn has_successor(&self, instance: &Allocation) -> bool {
+        let mut namesakes = self.allocations.iter().filter(|other| other.index == instance.index && other.group == instance.group);
+        namesakes.any(|other| other.create_index > instance.create_index && other.is_current() && !other.is_canary())
     }
 
     /// A user's `alloc stop` marks an instance in the same way, and must not wait.

@@ -205,7 +205,8 @@ fn trigger(state: &State, current: CurrentJob<'_>, allocation: &Arc<Allocation>,
         return Some(EvalTrigger::AllocFailure);
     }
     let has_started = allocation.client_status == AllocClientStatus::Pending && update.client_status == AllocClientStatus::Running;
-    if has_started && active_deployment.is_some_and(Deployment::only_downloads) {
+    // An update may wait for an instance that is not its own, and so gets no result for it.
+    if has_started && active_deployment.is_some_and(|deployment| allocation.deployment != Some(deployment.id)) {
         return Some(EvalTrigger::DeploymentWatcher);
     }
     // A hold or a release in stages may start an instance in an older version, which is then updated in its turn.

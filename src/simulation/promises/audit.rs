@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pannier_model::fit::Usage;
 use pannier_model::volume::AccessMode;
-use pannier_model::{JobKey, JobType, NodeId, NodeStatus, Volume};
+use pannier_model::{AllocId, JobKey, JobType, NodeId, NodeStatus, Volume};
 use pannier_state::Change;
 use pannier_state::store::Publication;
 
@@ -39,8 +39,11 @@ fn allocations(publication: &Publication) -> Result<(), String> {
     }
     for key in jobs {
         let mut names = BTreeSet::new();
-        // A disconnected allocation may have a successor already, and so may one that is moving.
-        let wanted = state.allocations_of_job(key).filter(|row| !row.is_terminal() && row.history.next.is_none());
+        // A disconnected allocation may have a successor already, and so may one that is moving. That may be replaced in turn.
+        let live = || state.allocations_of_job(key).filter(|row| !row.is_terminal());
+        let predecessor = |id: &AllocId| state.allocation(*id)?.history.previous;
+        let succeeded: BTreeSet<AllocId> = live().flat_map(|row| std::iter::successors(row.history.previous, predecessor)).collect();
+        let wanted = live().filter(|row| row.history.next.is_none() && !succeeded.contains(&row.id));
         let wanted = wanted.filter(|row| !row.desired_transition.migrate);
         // With `same_node`, replicas follow the first instance of their job before the drain has marked them.
         let is_drained = |node| state.node(node).is_some_and(|node| node.drain.is_some());

@@ -16,10 +16,18 @@ pub fn observe(world: &mut World) {
     for app in 0..world.apps.len() {
         // An instance and its successor may both work.
         let place = |task: &Task| if world.app(app).kind == Kind::System { task.machine } else { task.instance as usize };
-        let working = world.working(app).map(place).collect::<BTreeSet<_>>().len();
+        let is_regular = |task: &&Task| !is_additional(world, task);
+        let working = world.working(app).filter(is_regular).map(place).collect::<BTreeSet<_>>().len();
         let peak = if is_excused(world, app) { working } else { working.max(world.apps[app].peak) };
         world.apps[app].peak = peak.min(wanted(world, app));
     }
+}
+
+/// The canary of a higher count has a place that the group gets only with its promotion.
+fn is_additional(world: &World, task: &Task) -> bool {
+    let Some(own) = world.state.allocation(task.allocation).filter(|own| own.is_canary()) else { return false };
+    world.state.allocations_of_job(&own.job.key).all(|other| other.is_canary() || other.is_terminal() || other.index != own.index)
+        && world.app(task.app).kind != Kind::System
 }
 
 pub fn check_stop(world: &mut World, task: &Task) {

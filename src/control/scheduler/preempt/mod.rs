@@ -161,6 +161,13 @@ impl<'a> Preemptor<'a> {
     }
 }
 
+/// Whether the job is allowed to evict the allocations of one of the `others`.
+pub fn may_evict_any<'a>(view: &dyn StateView, job: &JobKey, others: impl Iterator<Item = &'a JobKey>) -> bool {
+    let Some(job) = view.job(job).filter(|job| view.config().preempts(job.job_type)) else { return false };
+    let Some(limit) = job.priority.checked_sub(MIN_PRIORITY_GAP) else { return false };
+    others.filter_map(|other| view.job(other)).any(|other| other.priority <= limit)
+}
+
 /// How much of what the victims free stays unused, in tenths of the node: the larger value of compute and memory.
 fn waste(need: &Need<'_>, used: pannier_model::ResourceRequest, victims: &[&Resident]) -> u8 {
     let freed =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::backlog::{Backlog, LineId, Reason};
 use crate::apply_decision::{EvalIds, apply_decision};
-use crate::{DueJob, FairOrder, Scheduler, StateView, Touched, by_job};
+use crate::{DueJob, FairOrder, Scheduler, StateView, Touched, by_job, preempt};
 use pannier_model::quota_usage::ShareUsage;
 use pannier_model::{Evaluation, JobKey, JobType, NodeId, Plan, neighbours};
 use pannier_util::clock::Timestamp;
@@ -234,6 +234,11 @@ impl Round<'_> {
         }
         if !is_new(&changes.newest) {
             return false;
+        }
+        // A decision cannot preempt the placements of plans in flight.
+        let placed = changes.placed.iter().filter(|(_, index)| is_new(index)).map(|(job, _)| job);
+        if preempt::may_evict_any(self.view, &evaluation.job, placed) {
+            return true;
         }
         let nodes: Vec<NodeId> = changes.nodes.iter().filter(|(_, index)| is_new(index)).map(|(node, _)| *node).collect();
         if line.shape.is_some() {

@@ -335,7 +335,8 @@ impl Release<'_> {
 
     fn must_download(&self, row: &Allocation, node: &Node) -> bool {
         let Some(group) = self.job.group(&row.group).filter(|group| group.has_downloads()) else { return false };
-        downloads::may_be_running(row)
+        row.index < group.count
+            && downloads::may_be_running(row)
             && can_download(node)
             && difference(self.view, self.job, &row.job, group) == Difference::Destructive
             && downloads::needs_other_sources(self.view, row, self.job, group)

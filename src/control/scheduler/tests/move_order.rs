@@ -105,6 +105,21 @@ fn the_failing_successor_of_a_cancelled_move_goes_back_once() {
 }
 
 #[test]
+fn an_instance_that_follows_its_job_goes_on_after_the_link_to_its_successor_has_ended() {
+    let (mut state, shop, old) = marked(2, Job { same_node: true, ..starting_first() });
+    drain(&mut state, &old, None);
+    assert_eq!(decide(&mut state, &shop), (1, vec![]));
+    state.edit_node(old.node_id.0, |node| node.drain = None);
+    state.edit(old.id, |old| {
+        old.desired_transition.migrate = false;
+        old.history.next = None;
+    });
+    assert_eq!(decide(&mut state, &shop), (0, vec![]));
+    state.settle_clients();
+    assert_eq!(decide(&mut state, &shop), (0, vec![old.id]));
+}
+
+#[test]
 fn the_deadline_of_the_drain_ends_the_wait() {
     let (mut state, shop, old) = marked(2, starting_first());
     drain(&mut state, &old, None);
