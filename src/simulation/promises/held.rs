@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Breach, Violation, bad_settings};
+use crate::faults::MAX_CLOCK_ERROR;
 use crate::scenario::job_file::{WINDOW_OPENS, release_of};
 use crate::scenario::{Act, Behaviour, Fault, Feature, JobAct, Kind, NodeAct, job_key};
 use crate::tasks::Task;
@@ -74,7 +75,11 @@ pub fn check_turn(world: &World, task: &Task) -> Option<Violation> {
         return Some(Violation::of_task(Breach::WindowIgnored, task, "starts before the window"));
     }
     let pilots = world.pilots(task.app);
-    let is_observed = |other: &Task| other.release == task.release && other.started_at + app.settings.observe.duration() <= world.now;
+    // A clock that is set forward shortens the observation.
+    let mut episodes = world.episodes_since(world.releases[task.release].requested_at);
+    let skipped = if episodes.any(|episode| episode.act == Act::Fault(Fault::WrongClock)) { 2 * MAX_CLOCK_ERROR } else { Duration::ZERO };
+    let observation = app.settings.observe.duration().saturating_sub(skipped);
+    let is_observed = |other: &Task| other.release == task.release && other.started_at + observation <= world.now;
     let passed = pilots.iter().filter(|pilot| world.instances(task.app).any(|other| other.machine == **pilot && is_observed(other)));
     let has_passed = world.releases[task.release].is_approved || passed.count() >= app.settings.min_healthy.min(pilots.len()).max(1);
     // The instances of a service may all be elsewhere, and a drained pilot has none.

@@ -119,7 +119,9 @@ impl AllocRunner {
     fn keep_versions(&self) {
         let job = &self.assignment.job;
         let is_scheduled = self.group().is_some_and(TaskGroup::has_node_schedule);
-        let terms = Terms { goes_back: has_auto_revert(job), is_scheduled, is_rollback: job.is_automatic_revert() };
+        let is_rollback = job.is_automatic_revert();
+        let restores_variables = is_rollback && job.project().is_some();
+        let terms = Terms { goes_back: has_auto_revert(job), is_scheduled, is_rollback, restores_variables };
         self.shared.followed.cache().keep_versions(&self.assignment.allocation, terms);
     }
 

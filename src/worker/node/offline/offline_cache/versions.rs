@@ -52,6 +52,9 @@ pub struct Terms {
     pub is_scheduled: bool,
     /// This version of the job undoes one that has failed.
     pub is_rollback: bool,
+    /// It is the rollback of a Compose project, which also restores the variables. Other values of those belong to other releases.
+    #[serde(default)]
+    pub restores_variables: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,6 +164,7 @@ impl Versions {
             failed_site_value: None,
         };
         let mut is_release = false;
+        let mut pardoned = Vec::new();
         let earlier = self.0.values().filter(|other| other.is_of_same_group(&new));
         if let Some(predecessor) = earlier.max_by_key(|other| (other.job_index == job_index, other.create_index)) {
             new.tasks.clone_from(&predecessor.tasks);
@@ -172,10 +176,15 @@ impl Versions {
                 is_release = predecessor.job_index < job_index && !terms.is_rollback;
                 new.is_release_on_trial = is_release;
                 new.begin_job_version(is_release);
+                if terms.is_rollback && predecessor.is_release_on_trial {
+                    // The release may have been at fault, and not the value. A site's value is only given up if it has failed before.
+                    pardoned.extend(predecessor.given_up.iter().filter(|failed| !failed.version.is_of_site()).cloned());
+                }
             }
         }
         let retried: Vec<Text> = if is_release { new.tasks.keys().cloned().collect() } else { Vec::new() };
         self.0.insert(allocation.id, new);
+        self.pardon(allocation.id, &pardoned);
         for task in &retried {
             self.retry(allocation.id, task);
         }
@@ -223,6 +232,7 @@ impl Instance {
     fn begin_job_version(&mut self, is_release: bool) {
         for task in self.tasks.values_mut() {
             let mut settings = std::mem::take(&mut task.settings);
+            settings.retain(|setting| !self.terms.restores_variables || is_of_site(&setting.subject));
             for setting in settings.iter_mut().filter(|setting| setting.is_proven) {
                 if is_release {
                     setting.worked = None;

@@ -207,6 +207,42 @@ fn a_rollback_goes_back_from_a_value_that_only_its_release_could_use() {
     assert_eq!(versions.start(rollback, 2, View::NEWEST), 1);
 }
 
+/// Starts the task while the servers have this version of a variable of the job, and returns the one that it gets.
+fn start_with_shared(versions: &mut Versions, id: AllocId, newest: u64) -> u64 {
+    let subject = Subject::Variable { namespace: "default".into(), path: "nomad/jobs/shop".into() };
+    let entry = VariableEntry { path: "nomad/jobs/shop".into(), ..entries(&version(newest))[0].clone() };
+    versions.of(id).take(&"task".into(), &subject, &Arc::new(Data::Variables(vec![entry])), View::NEWEST);
+    entries(&versions.of(id).in_use("task", &subject).unwrap())[0].modify_index
+}
+
+/// A release has started with version 2 of a variable of the job, and got this verdict. Then it is rolled back.
+fn rolled_back(was_healthy: bool, restores_variables: bool) -> (Versions, AllocId) {
+    let (mut versions, rollback) = (Versions::default(), AllocId(4));
+    for (id, number, is_healthy) in [(TILL, 1, true), (SUCCESSOR, 2, was_healthy)] {
+        versions.add(id, "till", number);
+        start_with_shared(&mut versions, id, number);
+        versions.judge(id, is_healthy);
+    }
+    versions.add_with(rollback, "till", 3, Terms { is_rollback: true, restores_variables, ..Terms::default() });
+    (versions, rollback)
+}
+
+#[test]
+fn a_rollback_judges_a_value_that_has_failed_together_with_its_release() {
+    let (mut versions, rollback) = rolled_back(false, false);
+    assert_eq!(start_with_shared(&mut versions, rollback, 2), 2);
+    versions.judge(rollback, false);
+    assert_eq!(start_with_shared(&mut versions, rollback, 2), 1);
+}
+
+#[test]
+fn the_rollback_of_a_project_keeps_the_values_that_it_has_restored() {
+    let (mut versions, rollback) = rolled_back(true, true);
+    assert_eq!(start_with_shared(&mut versions, rollback, 3), 3);
+    versions.judge(rollback, false);
+    assert_eq!(start_with_shared(&mut versions, rollback, 3), 3);
+}
+
 #[test]
 fn a_former_value_that_fails_does_not_stay() {
     let mut versions = shop();
