@@ -83,7 +83,7 @@ pub use autopilot::{HealthReport, ServerHealth};
 pub use nodes::heartbeats;
 pub use nodes::link as node_link;
 pub use pannier_state::requests::request_id;
-pub use projects::{NodeRoutes, awaits_runs};
+pub use projects::NodeRoutes;
 pub use snapshots::SavedState;
 pub use view::View;
 

@@ -3,5 +3,6 @@
 pub(crate) mod job_status;
 mod memory_limits;
 pub mod projects;
+mod room;
 pub mod summary;
 mod verdicts;

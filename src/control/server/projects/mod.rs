@@ -14,7 +14,6 @@ pub(crate) use self::controller::ReleaseController;
 pub use self::routes::NodeRoutes;
 pub(crate) use self::routes::{RouteProber, RouteProbes};
 pub(crate) use self::turns::ReleaseQueues;
-pub use self::view::awaits_runs;
 use crate::{Registered, Server, ServerError};
 use pannier_model::{Job, JobKey, Text};
 use pannier_releases::{Change, Refusal, StoredVariable, Submission, Writes};

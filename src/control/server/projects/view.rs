@@ -5,13 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::containers::containers;
-use crate::{Server, View};
+use crate::Server;
 use pannier_model::workflow::{StepState, StepStatus};
-use pannier_model::{
-    AllocClientStatus, Allocation, Deployment, DeploymentGroup, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, NodeId, Text, fit,
-};
+use pannier_model::{AllocClientStatus, Deployment, DeploymentGroup, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, NodeId, Text};
 use pannier_releases::{Deployed, DeployedJob, Rollout, Unplaced};
-use pannier_scheduler::StateView as _;
 use pannier_state::State;
 use pannier_state::condition::ProblemKind;
 use pannier_util::clock::Timestamp;
@@ -104,26 +101,11 @@ fn unplaced(state: &State, job: &Job, now: Timestamp) -> BTreeMap<Text, Unplaced
         let advice =
             if metrics.changes.is_empty() { String::new() } else { format!("; what would help: {}", metrics.changes.join(", or ")) };
         let cause = format!("service {:?}: {}{advice}", problem.group, problem.cause).into();
-        let is_temporary =
-            awaits_node(state, job, &problem.group) || (metrics.nodes_exhausted > 0 && awaits_runs(state, job, &problem.group));
+        let awaits_runs = metrics.nodes_exhausted > 0 && state.awaits_runs(job, &problem.group);
+        let is_temporary = awaits_runs || awaits_node(state, job, &problem.group);
         unplaced.insert(problem.group, Unplaced { cause, since, is_temporary });
     }
     unplaced
-}
-
-/// Whether only batch runs keep the service from fitting on a node. It gets the room of the first ones that end.
-pub fn awaits_runs(state: &State, job: &Job, service: &str) -> bool {
-    let Some(group) = job.group(service) else { return false };
-    let is_tied = |row: &&Arc<Allocation>| !row.is_terminal() && job.keeps_on_its_node(service) && job.keeps_on_its_node(&row.group);
-    let own_node = state.allocations_of_job(&job.key).find(is_tied).map(|row| row.node_id);
-    let is_run = |row: &Allocation| state.specification(&row.job).is_some_and(|job| job.job_type.is_batch());
-    let mut nodes = state.nodes().filter(|node| node.is_placeable() && own_node.is_none_or(|own| own == node.id));
-    nodes.any(|node| {
-        let fits = |used| fit::first_exhausted(node.resources.available(), used, group.requested()).is_none();
-        let used = View(state).usage_on_node(node).requested;
-        let runs = state.allocations_on_node(node.id).filter(|row| row.holds_capacity() && is_run(row));
-        !fits(used) && fits(runs.map(|row| row.requested).fold(used, fit::subtract))
-    })
 }
 
 /// Whether the node or the data of the service is away, or that of a service beside which it has to run.
@@ -136,30 +118,4 @@ fn awaits_node(state: &State, job: &Job, service: &str) -> bool {
     let mut unreplaced = own.filter(|row| row.history.next.is_none() && (row.occupies() || row.client_status == AllocClientStatus::Lost));
     volumes.any(|volume| volume.deleted_at.is_none() && (volume.is_held || is_away(volume.node)))
         || unreplaced.any(|row| is_away(row.node_id))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use pannier_model::{JobType, MebiBytes, fixtures};
-
-    fn with_share_of_memory(id: &str, job_type: JobType, percent: u64) -> Job {
-        let mut job = fixtures::job(id, job_type, 1);
-        job.groups[0].tasks[0].resources.memory = MebiBytes(fixtures::node(1).resources.available().memory.0 * percent / 100);
-        job
-    }
-
-    #[test]
-    fn a_service_awaits_runs_only_if_their_end_makes_room_for_it() {
-        let mut state = State::default();
-        state.add_node(1, Timestamp(1));
-        for (seed, id, job_type) in [(1, "run", JobType::Batch), (2, "other", JobType::Service)] {
-            let job = state.register(with_share_of_memory(id, job_type, 40), Timestamp(1));
-            state.execute(fixtures::placing(&job, NodeId(1), 0, 1, seed << 32));
-        }
-        for (percent, is_awaiting) in [(10, false), (50, true), (70, false)] {
-            let job = with_share_of_memory("shop", JobType::Service, percent);
-            assert_eq!(awaits_runs(&state, &job, &job.groups[0].name), is_awaiting, "{percent} %");
-        }
-    }
 }

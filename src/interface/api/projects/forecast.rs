@@ -7,7 +7,6 @@ use crate::call::Call;
 use pannier_model::plan::PlacementMetrics;
 use pannier_model::{Job, JobType, TaskGroup, Text};
 use pannier_releases::{Deployed, Plan};
-use pannier_server::awaits_runs;
 use pannier_state::State;
 
 #[derive(Default)]
@@ -25,7 +24,7 @@ impl Forecast {
         for (service, metrics) in unplaced(call, state, deployed, job) {
             let lacks_room = metrics.nodes_exhausted > 0 || metrics.quota.is_some();
             let may_get_room = lacks_room && deployed.services().any(|other| other.name != service && gives_up_room(other, plan));
-            let awaits_runs = metrics.nodes_exhausted > 0 && awaits_runs(state, job, &service);
+            let awaits_runs = metrics.nodes_exhausted > 0 && state.awaits_runs(job, &service);
             let message = describe(&service, &metrics);
             if is_awaited && plan.changes.contains_key(&service) && !may_get_room && !awaits_runs {
                 self.failures.push(message.clone());
