@@ -32,7 +32,7 @@ use pannier_model::download::Download;
 use pannier_model::plan::{DeploymentUpdate, Placement, PlacementMetrics};
 use pannier_model::{
     AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Job, JobKey, JobRef, JobType, NodeId,
-    StopReason, TaskGroup, Text,
+    StopReason, Task, TaskGroup, Text,
 };
 use pannier_util::clock::Timestamp;
 
@@ -310,6 +310,17 @@ impl Reconciled<'_> {
     }
 }
 
+/// Whether the newest version has left out a group whose tasks no other group runs. A job may have an equal group for each site, and
+/// a late site must not take the others back.
+fn has_untested_group(context: &Context<'_>, reconciled: &[Reconciled<'_>]) -> bool {
+    let (left_out, reached): (Vec<_>, Vec<_>) = reconciled.iter().partition(|group| group.is_left_out(context));
+    let is_tested = |task: &Task| {
+        let mut others = reached.iter().flat_map(|other| &other.group.tasks);
+        others.any(|other| other.name == task.name && other.config == task.config)
+    };
+    !left_out.iter().flat_map(|own| &own.group.tasks).all(is_tested)
+}
+
 impl Decision {
     /// The placement failures that users see. The wait for the job's own old instances is a normal step of an update.
     pub fn reported_failures(&self) -> BTreeMap<Text, Arc<PlacementMetrics>> {
@@ -360,7 +371,7 @@ impl Decision {
                 // Supersedes a promotion decided in the same evaluation, after which nothing is left to do.
                 None => self.deployment_updates.extend(is_done.then(|| deployment::succeeded(current))),
             }
-            if is_done && reconciled.iter().any(|group| group.is_left_out(context)) {
+            if is_done && has_untested_group(context, reconciled) {
                 // The deployment that updates this group later makes the version stable.
                 let success = self.deployment_updates.iter_mut().filter(|update| update.status == DeploymentStatus::Successful);
                 success.for_each(|update| update.is_unproven = true);
