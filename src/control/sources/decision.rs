@@ -200,8 +200,11 @@ impl Facts<'_> {
     /// If it is not known, the result is a digest that no input has.
     pub(super) fn input_of(&self, id: &Text, commit: &Text, current: Option<Digest>) -> Digest {
         let pending = self.source.status.jobs.get(id).and_then(|record| record.pending.as_ref());
-        let stored = pending.filter(|pending| pending.commit == *commit).map(|pending| pending.digest);
-        stored.or(current.filter(|_| commit == self.commit)).unwrap_or_default()
+        match (pending, current) {
+            (Some(pending), _) if pending.commit == *commit => pending.digest,
+            (_, Some(current)) if commit == self.commit => current,
+            _ => Digest::default(),
+        }
     }
 
     /// The newest version of the job that is newer than the record, and has such a submitter.

@@ -30,7 +30,7 @@ use pannier_util::clock::Timestamp;
 /// The pause after a sync that a concurrent change or a missing quorum has stopped.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 
-/// The longest pause after a failed fetch. A source with a webhook may have an interval of hours, and the forge does not call again.
+/// The longest pause after a failed fetch or write. A source with a webhook may have an interval of hours, and the forge does not call again.
 const FETCH_RETRY: Duration = Duration::from_secs(60);
 
 /// The limit up to which the pause doubles while the host says that it gets too many requests.
@@ -119,7 +119,7 @@ impl Poller {
             _ if is_interrupted => RETRY,
             None if previews::is_over(&self.context.server.store().load(), source) => RETRY,
             Some(_) if previews::is_over(&self.context.server.store().load(), source) => source.settings.interval.min(FETCH_RETRY),
-            Some(failure) if failure.stage == SyncStage::Fetch => source.settings.interval.min(FETCH_RETRY),
+            Some(failure) if matches!(failure.stage, SyncStage::Fetch | SyncStage::Apply) => source.settings.interval.min(FETCH_RETRY),
             _ => source.settings.interval.min(again_after.unwrap_or(Duration::MAX)),
         }
     }

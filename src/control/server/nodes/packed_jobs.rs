@@ -33,7 +33,7 @@ impl PackedJobs {
         let staging = job.staging.as_ref().map(|_| Arc::default());
         // A node has to recognise a rollback, so that it does not return to the variables of the failed release. It needs no other
         // submitter, and no tags.
-        let submitter = job.submitter.clone().filter(|_| job.is_automatic_revert());
+        let submitter = if job.is_automatic_revert() { job.submitter.clone() } else { None };
         let packed = pack_job(
             &Arc::new(Job { submitter, image_tags: Vec::new(), informs_handlers: false, staging, release, run, ..Job::clone(job) }),
             level,

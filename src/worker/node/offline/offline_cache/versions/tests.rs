@@ -217,7 +217,8 @@ fn start_with_shared(versions: &mut Versions, id: AllocId, newest: u64) -> u64 {
 
 /// A release has started with version 2 of a variable of the job, and got this verdict. Then it is rolled back.
 fn rolled_back(was_healthy: bool, restores_variables: bool) -> (Versions, AllocId) {
-    let (mut versions, rollback) = (Versions::default(), AllocId(4));
+    let mut versions = Versions::default();
+    let rollback = AllocId(4);
     for (id, number, is_healthy) in [(TILL, 1, true), (SUCCESSOR, 2, was_healthy)] {
         versions.add(id, "till", number);
         start_with_shared(&mut versions, id, number);
