@@ -139,9 +139,10 @@ fn round_trips_change_nothing_and_removals_work() {
     let read = || agent.get("/v1/job/shop");
     // A new version is refused while the step of the current one runs.
     let wait_for_step = || {
-        let version = read()["Version"].take();
-        let has_ended = |row: &Value| row["TaskGroup"] == "setup" && row["JobVersion"] == version && row["ClientStatus"] == "complete";
-        agent.wait("the end of the step", || agent.allocations("shop").iter().any(has_ended));
+        let is_pending = |evaluation: &Value| evaluation["Status"] == "pending" && evaluation["TriggeredBy"] == "job-register";
+        agent.wait("the evaluation", || !agent.get("/v1/job/shop/evaluations").as_array().unwrap().iter().any(is_pending));
+        let is_at_work = |row: &Value| row["TaskGroup"] == "setup" && matches!(row["ClientStatus"].as_str(), Some("pending" | "running"));
+        agent.wait("the end of the step", || !agent.allocations("shop").iter().any(is_at_work));
     };
     agent.run_job(SHOP);
     let first = read();
