@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
+use pannier_kit::TestAgent;
 use pannier_kit::containers::{Registry, can_run};
+use pannier_kit::sleepers::sleeper;
 use serde_json::{Value, json};
 
 use crate::compose_up::{PROGRAMS, Project};
@@ -116,6 +118,33 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     project.agent.cli_ok(&["compose", "-p", "blog", "down"]);
     assert_eq!(project.agent.get("/v1/jobs"), json!([]));
     assert!(!has_secrets());
+}
+
+#[test]
+fn a_dry_run_fails_for_a_lack_of_room_unless_batch_runs_have_it() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::with(|| TestAgent::start_with(&["-memory-total-mb", "4000"]));
+    write(&project, json!({"web": {"command": "sleep 600", "mem_reservation": "2500m"}}));
+    let take_room = |id: &str, job_type: &str| {
+        let mut job = sleeper(id, 1);
+        job["Job"]["Type"] = job_type.into();
+        job["Job"]["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"] = 2000.into();
+        project.agent.put("/v1/jobs", &job);
+        project.agent.wait_count(id, "running", 1);
+    };
+    let warning = "no node can run the service \"web\" now";
+
+    take_room("cache", "service");
+    let refusal = project.fails(&["--dry-run", "up"]);
+    assert!(refusal.contains(warning), "{refusal}");
+    project.agent.cli_ok(&["job", "stop", "-detach", "cache"]);
+
+    take_room("report", "batch");
+    let planned = project.run(&["--dry-run", "up"]);
+    let notes = String::from_utf8_lossy(&planned.stderr);
+    assert!(planned.status.success() && notes.contains(warning), "{notes}");
 }
 
 #[test]
