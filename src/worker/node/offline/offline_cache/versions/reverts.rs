@@ -63,10 +63,15 @@ fn versions_in(data: &Data) -> Vec<VariableVersion> {
 impl Versions {
     /// The instance has failed. With `auto_revert`, the job goes back from the versions that the instance has on trial.
     ///
-    /// A site's value stays on trial if a release fails, unless it has failed before. Other variables may have come with the release.
+    /// A site's value stays on trial if a release fails, unless it has failed before. Other variables may have come with the release,
+    /// so it judges them until its rollback is on the node.
     pub fn fail(&mut self, id: AllocId, generation: u64) {
+        let is_rolled_back = self.is_rolled_back(id);
         let Some(instance) = self.0.get_mut(&id).filter(|instance| instance.generation == generation) else { return };
         instance.note_failure();
+        if is_rolled_back {
+            return;
+        }
         let failed_before = instance.failed_site_value.as_ref();
         let has_failed_before = |setting: &Setting| failed_before.is_some_and(|failed| versions_in(&setting.in_use).contains(failed));
         let is_excused = |setting: &Setting| instance.is_release_on_trial && is_of_site(&setting.subject) && !has_failed_before(setting);
@@ -139,6 +144,12 @@ impl Versions {
         for other in self.of_same_job(id) {
             other.given_up.retain(|failed| pardoned.iter().all(|given_up| given_up.version != failed.version));
         }
+    }
+
+    /// Whether the instance is of a release that has never worked here, and whose rollback the node has.
+    fn is_rolled_back(&self, id: AllocId) -> bool {
+        let Some(release) = self.0.get(&id).filter(|instance| instance.is_release_on_trial) else { return false };
+        self.0.values().any(|other| other.job == release.job && other.job_index > release.job_index && other.terms.is_rollback)
     }
 
     fn give_up(&mut self, id: AllocId, versions: Vec<VariableVersion>, fault: &Fault) {

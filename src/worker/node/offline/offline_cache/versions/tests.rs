@@ -237,6 +237,15 @@ fn a_rollback_judges_a_value_that_has_failed_together_with_its_release() {
 }
 
 #[test]
+fn a_release_that_fails_again_beside_its_rollback_takes_no_value_from_it() {
+    let (mut versions, rollback) = rolled_back(false, false);
+    assert_eq!(start_with_shared(&mut versions, rollback, 2), 2);
+    assert_eq!(start_with_shared(&mut versions, SUCCESSOR, 2), 2);
+    versions.judge(SUCCESSOR, false);
+    assert_eq!(start_with_shared(&mut versions, rollback, 2), 2);
+}
+
+#[test]
 fn the_rollback_of_a_project_keeps_the_values_that_it_has_restored() {
     let (mut versions, rollback) = rolled_back(true, true);
     assert_eq!(start_with_shared(&mut versions, rollback, 3), 3);
