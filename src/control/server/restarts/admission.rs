@@ -94,9 +94,12 @@ pub fn admit(situation: Situation<'_>, restart: &Restart, queue: &Queue) -> Admi
             continue;
         }
         let group = if member.has_site_change { None } else { group_of(situation.state, situation.job, allocation) };
-        // During the update, nothing would replace an instance of a removed group that fails with a new value.
+        // During the update, nothing would replace an instance of a removed group that fails with a new value. For a node that has
+        // gone back, the update is over.
         let is_removed = group.is_some_and(|group| situation.job.group(&group.name).is_none());
-        if is_removed && is_update_open && queue.changes.contains_key(&allocation.id) {
+        let has_gone_back =
+            || situation.state.allocations_on_node(member.node.id).any(|row| row.job.key == situation.job.key && row.is_reverted());
+        if is_removed && is_update_open && !has_gone_back() && queue.changes.contains_key(&allocation.id) {
             waits.push(None);
             continue;
         }
