@@ -29,6 +29,8 @@ pub struct Container {
     pub state: ContainerState,
     /// Whether its [verdict](pannier_model::verdict) is "healthy".
     pub is_healthy: bool,
+    /// It has not become healthy in its last deployment. A restart does not change that.
+    pub has_failed_deployment: bool,
     /// Crashes or failed starts in a row.
     pub failures: u32,
     /// Its last start, by its node's clock. `None`: it has never run.

@@ -13,7 +13,7 @@ use pannier_model::project_release::{Fault, ReleaseFailure, Rollback};
 use pannier_model::sparing::{Run, SparedGroup, spared_groups};
 use pannier_model::{ConfigValue, Job, TaskGroup, Text};
 
-/// A rollback that is `repeated` spares no more services than before.
+/// A rollback that is `repeated` spares no more services than before, and none that has not become healthy in its deployment either.
 pub(super) fn reversion(current: &DeployedJob, earlier: &Job, failure: &ReleaseFailure, repeated: Option<&Rollback>) -> Reversion {
     let mut job = earlier.clone();
     if !current.job.stop {
@@ -21,7 +21,12 @@ pub(super) fn reversion(current: &DeployedJob, earlier: &Job, failure: &ReleaseF
     }
     let is_rollback = current.job.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::AutoRevert);
     let mut runs = runs_since(current, earlier, Some(failure));
-    runs.retain(|run| repeated.is_none_or(|first| first.spared.contains(&run.group.name)));
+    let has_failed_again = |run: &Run<'_>| {
+        containers_of(current, run.job, run.group)
+            .iter()
+            .any(|own| own.version == current.job.version && own.has_failed_deployment && !own.is_healthy)
+    };
+    runs.retain(|run| repeated.is_none_or(|first| first.spared.contains(&run.group.name) && !has_failed_again(run)));
     let staying = spared_groups(earlier, &runs);
     let mut spared = BTreeSet::new();
     let mut new_names = BTreeMap::new();

@@ -25,7 +25,7 @@ fn add_site(world: &mut World, service: &str, state: ContainerState) {
     world.deployed.jobs[0].containers.push(container);
 }
 
-fn set_rollout(world: &mut World, status: DeploymentStatus) {
+pub(super) fn set_rollout(world: &mut World, status: DeploymentStatus) {
     let rollout = Rollout {
         short_id: "0a1b2c3d".into(),
         status,

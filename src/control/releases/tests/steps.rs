@@ -76,6 +76,19 @@ fn a_new_image_on_data_is_spared_until_it_fails_itself() {
 }
 
 #[test]
+fn a_spared_service_goes_back_only_if_it_has_not_become_healthy_in_the_rollback() {
+    for (has_failed_deployment, database) in [(false, "db:2"), (true, "db:1")] {
+        let mut world = observing(&["db:1", "web:1"], &["db:2", "web:2"]);
+        assert_eq!(world.phase_after_crashes("web"), GoingBack);
+        set_check(&mut world, "db", Check::Starting);
+        world.container("db").has_failed_deployment = has_failed_deployment;
+        sites::set_rollout(&mut world, pannier_model::DeploymentStatus::Failed);
+        world.phase_after(1);
+        assert_eq!(world.images(), [database, "web:1"]);
+    }
+}
+
+#[test]
 fn a_quick_second_release_lets_no_bad_one_pass() {
     let mut world = observing(&["cache:1", "web:1"], &["cache:1", "web:2"]);
     world.submit(up(files(&["cache:3", "web:2"])));

@@ -179,6 +179,7 @@ impl World {
             is_live: true,
             is_canary: false,
             is_held: false,
+            has_failed_deployment: false,
             state: ContainerState::Running(Check::None),
             is_healthy: true,
             failures: 0,

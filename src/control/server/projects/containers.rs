@@ -60,6 +60,7 @@ pub(super) fn containers(state: &State, job: &Job, probes: &RouteProbes, now: Ti
             is_canary: row.is_canary(),
             is_held: versions.is_postponed || versions.holds(row.node_id),
             is_healthy: report.health.is_healthy() && current != ContainerState::Running(Check::Starting),
+            has_failed_deployment: row.health() == Some(false),
             state: current,
             failures: report.failures(),
             // A release also has to start a container that was stopped before its first run.

@@ -165,6 +165,7 @@ impl Responses {
             is_live: !row.client_status.is_terminal(),
             is_canary: row.deployment_status.as_ref().is_some_and(|status| status.canary),
             is_held: false,
+            has_failed_deployment: false,
             is_healthy: matches!(state, ContainerState::Running(Check::None | Check::Passing)) && is_confirmed && !row.is_failing(),
             state,
             failures: u32::try_from(service_state::failures_in_a_row(row)).unwrap_or(u32::MAX),
