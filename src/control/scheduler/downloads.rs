@@ -199,10 +199,12 @@ fn has_same_sources(view: &dyn StateView, row: &Allocation, job: &Job, group: &T
 /// The pause before a node that has returned repeats a failed download.
 const LATE_RETRY: Duration = Duration::from_secs(120);
 
-/// When late nodes get another deployment, if this one has failed only in a download. That has stopped no instance.
+/// When late nodes or a rollback get another deployment, if this one has failed only in a download. That has stopped no instance, and
+/// nobody would submit the job again. The controller of a project repeats its rollbacks itself.
 pub fn retry_at(job: &Job, failed: &Deployment) -> Option<Timestamp> {
     let is_harmless = FailureCause::of(failed) == Some(FailureCause::Download) && failed.groups.values().all(|group| group.unhealthy == 0);
-    (is_harmless && deployment::is_for_late_nodes(job)).then(|| failed.modify_time + LATE_RETRY)
+    let is_unattended = deployment::is_for_late_nodes(job) || (job.is_automatic_revert() && job.project().is_none());
+    (is_harmless && is_unattended).then(|| failed.modify_time + LATE_RETRY)
 }
 
 /// The end of a deployment with a failed download. If it has stopped nothing yet, the job goes back even without `auto_revert`: the old
