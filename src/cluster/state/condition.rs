@@ -217,7 +217,7 @@ impl State {
         starting += u32::from(is_unfinished && (condition.running == 0 || !job.job_type.is_batch()));
         let wanted = condition.wanted;
         let all_run = condition.problems.is_empty() && condition.running >= wanted;
-        let has_recovered = || all_run && specifications.iter().all(|index| self.is_same_as(job, *index));
+        let has_recovered = || all_run && !self.has_missed_stages(job) && specifications.iter().all(|index| self.is_same_as(job, *index));
         let failed_deployment = self.failed_deployment(job).filter(|_| !has_recovered());
         condition.problems.extend(failed_deployment);
         for (group, cause) in self.latest_deployment(&job.key).into_iter().flat_map(|row| self.downloads_without_room(row)) {
@@ -253,6 +253,13 @@ impl State {
             Some((key.group.clone(), format!("on node {}, {}", node.name, node.attributes.get(DISK_PROBLEM)?)))
         };
         self.downloads_for(Purpose::Update(deployment.id)).filter(|row| row.is_open()).filter_map(|row| describe(&row.key)).collect()
+    }
+
+    /// Whether a system job has failed before its last stage. The nodes of later stages may then lack an instance, and none is queued.
+    fn has_missed_stages(&self, job: &Job) -> bool {
+        let Some(staging) = job.staging.as_ref().filter(|_| job.job_type == JobType::System) else { return false };
+        let progress = self.failed_deployment_of(job).and_then(|failed| failed.progress);
+        progress.is_some_and(|progress| progress.stage as usize + 1 < staging.all_stages().len())
     }
 
     /// Whether the specification that was registered at `index` is that of `job`.

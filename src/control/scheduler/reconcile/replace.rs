@@ -43,6 +43,14 @@ impl Replacements<'_, '_> {
             // The newest version must wait or has failed, so it gets no more instances, and there is no older version to use instead.
             free = 0;
         }
+        if count < self.group.count {
+            // An interrupted release may have added the instance, so the older count does not decide about it.
+            for index in self.emptied_places().into_iter().filter(|index| names.take(*index)) {
+                free = free.saturating_sub(1);
+                changes.counts.place += 1;
+                changes.places.push(self.resumed(index, older.as_ref()));
+            }
+        }
         changes.counts.place += free;
         let fresh = names.take_runs(free).into_iter();
         let has_disk = self.context.job.same_node && (self.group.ephemeral_disk.sticky || self.group.ephemeral_disk.migrate);
@@ -55,16 +63,30 @@ impl Replacements<'_, '_> {
         changes.places.extend(fresh.map(|(first, count)| Instance { spec: older.clone(), count, ..Instance::new(first) }));
     }
 
-    /// A release in stages fills a place that it has emptied on the same node, whose turn it is.
+    /// Whether a release in stages has stopped the allocation for an update, and goes on.
+    fn is_emptied(&self, row: &Allocation) -> bool {
+        self.context.versions.stages.is_some_and(Turns::is_open) && StopReason::of(row) == Some(StopReason::Updated)
+    }
+
+    /// The indexes whose instances were stopped for an update, and have no successor.
+    fn emptied_places(&self) -> Vec<u32> {
+        let stopped =
+            self.allocations.iter().filter(|row| row.index < self.group.count && row.history.next.is_none() && self.is_emptied(row));
+        stopped.filter(|row| self.last_of(row.index).is_some_and(|last| last.id == row.id)).map(|row| row.index).collect()
+    }
+
+    /// A release in stages fills an emptied place on the same node. If a newer version has begun with an earlier stage since the stop, the
+    /// instance returns in the version that it had.
     fn resumed(&self, index: u32, older: Option<&JobRef>) -> Instance {
         let previous = self.stopped_for_move(index);
-        let is_emptied = |row: &&Arc<Allocation>| {
-            self.context.versions.stages.is_some_and(Turns::is_open) && StopReason::of(row) == Some(StopReason::Updated)
-        };
-        let node = previous.as_ref().filter(is_emptied).and_then(|row| self.context.node(row.node_id)).filter(|node| node.is_placeable());
+        let emptied = previous.as_ref().filter(|row| self.is_emptied(row));
+        let node = emptied.and_then(|row| self.context.node(row.node_id)).filter(|node| node.is_placeable());
+        let must_wait = node.as_ref().zip(self.context.versions.stages).is_some_and(|(node, stages)| !stages.has_reached(node));
+        let own = emptied.map(|row| &row.job).filter(|version| must_wait && self.older_group(version).is_some());
         let interrupted = previous.as_deref().and_then(|stopped| self.context.versions.after_interruption(stopped));
         let older = interrupted.filter(|version| self.older_group(version).is_some()).or(older);
-        let spec = self.not_before(older.filter(|_| node.is_none()).cloned(), self.last_of(index).map(|row| &**row));
+        let older = if node.is_some() { own } else { older };
+        let spec = self.not_before(older.cloned(), self.last_of(index).map(|row| &**row));
         let node = node.filter(|_| previous.as_ref().is_some_and(|row| self.context.has_same_volumes(row, self.group)));
         Instance { spec, only_on: node.map(|node| node.id), previous, ..Instance::new(index) }
     }

@@ -11,7 +11,8 @@ use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
 use super::{Comparison, Context, Difference, Placeability, len, update_order};
 use crate::node_steps::Gate;
-use pannier_model::{Allocation, JobType, NodeId, StopReason, TaskGroup};
+use crate::removed_groups::former_group;
+use pannier_model::{Allocation, Job, JobType, NodeId, StopReason, TaskGroup};
 
 /// Instances of system jobs differ in their node; all have the same index.
 const INDEX: u32 = 0;
@@ -128,11 +129,12 @@ fn gate(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Gate {
     context.node_steps.map_or(Gate::Open, |steps| steps.gate(group, node))
 }
 
-/// An instance in the version that the node may run. `None` if that version lacks the group.
+/// An instance in the version that the node may run. `None` if that version lacks the group, also under a former name.
 fn new_instance(context: &Context<'_>, group: &TaskGroup, node: NodeId) -> Option<Instance> {
     let spec = context.node(node).and_then(|node| context.versions.older_for(&node, group));
     let spec = spec.or_else(|| context.node_steps?.version_while_queued(group, node));
-    let is_missing = |older| context.view.job_spec(older).is_none_or(|job| job.group(&group.name).is_none_or(|group| group.count == 0));
+    let has_group = |older: Arc<Job>| former_group(context.job, &older, group).is_some_and(|own| own.count > 0);
+    let is_missing = |older| !context.view.job_spec(older).is_some_and(has_group);
     (!spec.as_ref().is_some_and(is_missing)).then(|| Instance { only_on: Some(node), spec, ..Instance::new(INDEX) })
 }
 

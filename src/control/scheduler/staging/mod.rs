@@ -154,9 +154,14 @@ impl Turns {
         self.open_stages > 0
     }
 
+    /// Whether the stage of the node is open.
+    pub fn has_reached(&self, node: &Node) -> bool {
+        self.map.stage_of(node) < self.open_stages
+    }
+
     /// The version for a new instance on this node, unless it is the newest. No node goes back by itself.
     pub fn older_version(&self, node: &Node, now: Timestamp) -> Option<&JobRef> {
-        let must_wait = || self.map.stage_of(node) >= self.open_stages || node.hold_at(now).is_some();
+        let must_wait = || !self.has_reached(node) || node.hold_at(now).is_some();
         let of_later_stage = || self.last_versions.get(&node.id).or(self.earlier_version.as_ref()).filter(|_| must_wait());
         self.kept_versions.get(&node.id).or_else(of_later_stage)
     }
