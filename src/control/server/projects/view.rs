@@ -101,8 +101,7 @@ fn unplaced(state: &State, job: &Job, now: Timestamp) -> BTreeMap<Text, Unplaced
         let advice =
             if metrics.changes.is_empty() { String::new() } else { format!("; what would help: {}", metrics.changes.join(", or ")) };
         let cause = format!("service {:?}: {}{advice}", problem.group, problem.cause).into();
-        let awaits_runs = metrics.nodes_exhausted > 0 && state.awaits_runs(job, &problem.group);
-        let is_temporary = awaits_runs || awaits_node(state, job, &problem.group);
+        let is_temporary = state.awaits_runs(job, &problem.group) || awaits_node(state, job, &problem.group);
         unplaced.insert(problem.group, Unplaced { cause, since, is_temporary });
     }
     unplaced

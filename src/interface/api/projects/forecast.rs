@@ -24,9 +24,8 @@ impl Forecast {
         for (service, metrics) in unplaced(call, state, deployed, job) {
             let lacks_room = metrics.nodes_exhausted > 0 || metrics.quota.is_some();
             let may_get_room = lacks_room && deployed.services().any(|other| other.name != service && gives_up_room(other, plan));
-            let awaits_runs = metrics.nodes_exhausted > 0 && state.awaits_runs(job, &service);
             let message = describe(&service, &metrics);
-            if is_awaited && plan.changes.contains_key(&service) && !may_get_room && !awaits_runs {
+            if is_awaited && plan.changes.contains_key(&service) && !may_get_room && !state.awaits_runs(job, &service) {
                 self.failures.push(message.clone());
             }
             self.warnings.push(message);
